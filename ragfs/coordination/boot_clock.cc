@@ -23,7 +23,8 @@ class BootClock final : public Clock {
 }  // namespace
 
 const Clock& boot_clock() {
-  static const auto& clock = *std::make_unique<BootClock>().release();  // threads may use it during exit()
+  // The clock is never destroyed, because other threads may still use it during exit().
+  static const auto& clock = *std::make_unique<BootClock>().release();
   return clock;
 }
 

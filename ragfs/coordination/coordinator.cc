@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-// For a tree that no other process can reach.
+// Always grants the same ring in this process's own memory. That suffices for a tree that no other process can reach.
 class PrivateLogSource final : public LogSource {
  public:
   explicit PrivateLogSource(const Clock& clock) {
@@ -43,7 +43,8 @@ struct Coordinator::Parts {
   LogFollower follower;
   EpochTracker epochs;
   MutationAnnouncer announcer;
-  LeaseRenewer renewer;  // last, because its thread uses the others
+  // Declared last so that it is destroyed first, because its threads use the other members.
+  LeaseRenewer renewer;
 };
 
 Coordinator::Intent::Intent(std::unique_ptr<State> state) : state_(std::move(state)) {}
@@ -60,7 +61,9 @@ Coordinator::Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions o
 }
 
 Coordinator::~Coordinator() {
-  if (parts_->abandoned) (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
+  // In a child of fork(), leak the parts instead of destroying them. Their threads do not exist in the child, and their
+  // mutexes may be locked.
+  if (parts_->abandoned) (void)parts_.release();
 }
 
 bool Coordinator::is_current() const noexcept { return parts_->follower.is_current(); }
@@ -134,7 +137,7 @@ OutsideChangeHistory& Coordinator::outside_changes() { return parts_->follower.o
 
 void Coordinator::report_outside_change(std::vector<ObjectId> objects, Deadline deadline) {
   parts_->follower.require_new_floor(FloorCause::outside_change);
-  parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, deadline);  // appends the mark
+  parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, deadline);  // This appends the mark.
   parts_->announcer.invalidate(std::move(objects), deadline);
   parts_->follower.report_change();
 }
@@ -152,7 +155,8 @@ bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follow
 
 void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
   parts_->follower.set_unwatched(std::move(reason), until, startup);
-  // The floor is raised now, so that the values of later writes are stored above it.
+  // If clearing the reason has requested a new floor, raise the floor now instead of at the next read. The content that
+  // later writes cache then has a stamp above the floor, and needs no revalidation.
   if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
   parts_->follower.report_change();
 }

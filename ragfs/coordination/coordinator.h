@@ -1,7 +1,11 @@
 // Coordinator: keeps the cache of one tree in one process consistent with all other processes that use the tree.
 //
+// A "tree" is the data of one backend, and a "node" is a process that uses the tree. All nodes announce their mutations
+// in a shared invalidation log. docs/internals/consistency.md explains the protocol and the other terms of this folder,
+// such as intent, commit, mark, stamp, floor, lease and epoch.
+//
 // A writer calls begin() before the backend call and commit() after it. A reader calls is_current() or make_current(),
-// and then validates its entry against view(). Background threads renew the leases and poll the log.
+// and then validates its cache entry against view(). Background threads renew the leases and poll the log.
 // Thread safety: all methods may be called concurrently. An Intent belongs to one thread at a time.
 #pragma once
 
@@ -24,11 +28,13 @@ namespace ragfs {
 
 struct LockedObjects;
 
-// How long commit() tries. The shorter time is for a mutation that has failed, and therefore promises nothing.
+// How long commit() keeps trying to append the commit. The shorter time is for a mutation that has failed, because its
+// caller gets an error and therefore no promise that readers see the change.
 inline constexpr int64_t kCommitTimeoutMs = 30'000;
 inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
 
-// Why a node has raised its floor, so that all its entries need revalidation.
+// Why a node has raised its floor, which is the log position before which the node may have missed changes. After a
+// rise, all older cache entries need revalidation.
 enum class FloorCause : uint8_t {
   start,
   new_epoch,
@@ -45,10 +51,11 @@ using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCa
 
 struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
-  std::string reason;                         // for the mode `revalidate`: the cause and the remedy
-  StartupPhase startup = StartupPhase::none;  // if it is the cause
-  // In the last five minutes, and since this node has begun to write, another host or container has named its own log
-  // in the epoch record. So has a process with other settings. Hosts that share a Redis leave no such sign.
+  std::string reason;                         // For the mode `revalidate`: the cause and the remedy.
+  StartupPhase startup = StartupPhase::none;  // Set if a normal start is the cause of that mode.
+  // True if, during the last five minutes and after this node's first write, the epoch record has changed to name the
+  // log of another host, another container or a process with other settings. Hosts that share one Redis all name the
+  // same log, so they do not set this flag.
   bool has_foreign_user = false;
   uint64_t epoch_changes = 0;
   uint64_t gaps = 0;
@@ -58,49 +65,57 @@ struct CoordinationStatus {
 };
 
 struct CoordinatorOptions {
-  ObjectId root = 0;   // the subtree of the tree's root, which the marks for a floor name
-  bool caches = true;  // false: the node only writes, and does nothing before its first write
+  // The object for the whole tree (the subtree at its root). A mark that raises the floor names this object.
+  ObjectId root = 0;
+  // If false, the node only writes. It then does not join the log before its first write.
+  bool caches = true;
   const Clock* clock = &boot_clock();
-  // Called without a lock when the mode or the reason changes, from any thread and possibly from the constructor.
+  // Called when the mode or the reason changes. The call holds no lock, and may come from any thread, including the
+  // constructor's.
   std::function<void(const CoordinationStatus&)> on_change;
-  // Likewise for each rise of the floor.
+  // Called for each rise of the floor, under the same conditions as `on_change`.
   std::function<void(FloorCause)> on_floor_rise = {};
 };
 
 class Coordinator {
  public:
-  // Joins the log. Never fails: after an error, the mode is `revalidate`. Without a source, it uses a private ring and
-  // starts no thread; that serves memfs, tests and tools.
+  // Joins the log. The constructor never fails: after an error, the mode is `revalidate`. If `source` is nullptr, the
+  // Coordinator uses a log in this process's own memory and starts no thread. memfs, tests and tools use it that way.
   Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions options);
   ~Coordinator();
 
-  // Whether view() may be used for a read that has already started. Takes no lock and makes no system call.
+  // Whether this node holds all its leases, so that a read that has already started may rely on view(). Takes no lock
+  // and makes no system call.
   bool is_current() const noexcept;
-  // Like is_current(), but applies what a ring has received meanwhile. Waits for no disk, server or other process.
+  // Like is_current(), but if the log is a ring in shared memory, first applies the ring's new entries to the view.
+  // Never waits for a disk, a server or another process.
   bool try_make_current();
   // Like is_current(), but renews the leases and polls as necessary. If it returns false, the read must revalidate.
   bool make_current(Deadline deadline);
   const LogView& view() const;
   // True if make_current() would have to wait for a read of the epoch record.
   bool needs_epoch_lease() const;
-  // Keeps the epoch lease renewed, as a read does.
+  // Counts as a use of this node, like a read, so that the background thread keeps renewing the epoch lease.
   void keep_epoch_lease();
-  // Sets for how long after a use the epoch lease is renewed. The default is one minute.
+  // Sets how long the background thread keeps renewing the epoch lease after the last use. The default is one minute.
   void set_idle_timeout_ms(int64_t timeout_ms);
 
-  // Like make_current(), but polls the log even within a read lease. If it returns true, the view shows every mutation
-  // that has returned, and the intent of every running one that has reached the backend in this epoch.
+  // Like make_current(), but polls the log even if the read lease is still valid. If the result is true, the view shows
+  // every mutation that has returned. It also shows the intent of every running mutation that has called the backend in
+  // this epoch.
   bool poll(Deadline deadline);
   // Like poll(), but also returns false while a mutation of the previous epoch may still be running.
   bool learn_all_intents(Deadline deadline);
-  // Whether a write whose intent this node missed, in a gap or with a previous log, may have taken effect during the
-  // last `age_ns`. A start does not count.
+  // Whether a write whose intent this node has missed may have taken effect during the last `age_ns`. A node misses
+  // intents when it falls too far behind the log (a gap), and when the epoch changes. The intents from before the
+  // node's start are not considered.
   bool may_have_missed_write(int64_t age_ns) const;
   const UnknownOutcomes& unknown_outcomes() const;
   // See LogGrant::has_unannounced_writes.
   bool has_unannounced_writes() const noexcept;
 
-  // An announced mutation. If it is destroyed without commit(), it expires. It must not outlive its Coordinator.
+  // A mutation that has been announced in the log. If this object is destroyed without commit(), the intent stays open
+  // until the log expires it. The object must not outlive its Coordinator.
   class Intent {
    public:
     Intent(Intent&&) noexcept;
@@ -113,51 +128,60 @@ class Coordinator {
     explicit Intent(std::unique_ptr<State> state);
     std::unique_ptr<State> state_;
   };
-  // Announces a mutation of `objects`, after waiting for foreign caching nodes. More than kMaxLogObjects are replaced
-  // by the root. `covering`: the files whose new content the caller wants to cache, and the subtrees at and above them.
-  // If another change of one of those overlaps this mutation, commit() returns `may_store` as false.
-  // Errors: timeout, unavailable, those of reading the epoch record; the backend must then not be called.
+  // Announces a mutation of `objects` by appending an intent. First waits until the processes on this host that cache
+  // the tree with another log have stopped serving hits. If there are more than kMaxLogObjects objects, the intent
+  // names the whole tree instead.
+  // `covering` lists the files whose new content the caller wants to cache, and the subtrees at and above those files.
+  // If another change of an object in `covering` overlaps this mutation, commit() returns `may_store` as false.
+  // Errors: timeout, unavailable, and the errors of reading the epoch record. After an error, the caller must not call
+  // the backend.
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
-  // Returns the lock that `intent` stands for (intent_lock.h). It has yet to be acquired.
+  // Returns an IntentLock, which uses `intent` as a lock between processes. The caller must still call its acquire().
   std::unique_ptr<IntentLock> lock_of(Intent& intent, LockedObjects objects);
-  // This object must not be destroyed, nor the process exit, before this time, which is at most 12 s away
-  // (deferred_wait.h).
+  // Returns the time before which this object must not be destroyed and the process must not exit. Until then, this
+  // process's ring holds a lock that guards a request in transit (deferred_wait.h). The time is at most 12 s away.
   Deadline deferred_wait_end() const;
 
   struct Committed {
     Stamp stamp;
     bool may_store = false;  // whether the written values may be cached with `stamp`
   };
-  // Ends the mutation, whatever the backend returned, and waits until no node can serve an older entry.
-  // `discovered`: objects found only by the backend call, such as a symlink's target. `may_land_for_ms`: how long a
-  // call with an unknown outcome may still take effect, or 0. It ignores interrupts, and tries for `timeout_ms`.
+  // Ends the mutation, and waits until no node can serve an older cache entry. Call it even if the backend has failed.
+  // It ignores interrupts, and keeps trying for `timeout_ms`.
+  // `discovered` lists the affected objects that only the backend call has found, such as a symlink's target. If the
+  // outcome of that call is unknown, `may_land_for_ms` is how long it may still take effect; otherwise it is 0.
   // Errors: cache_not_updated.
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
                            int64_t timeout_ms = kCommitTimeoutMs);
 
-  // Tells all nodes that another program has changed `objects`, and possibly more. A mark raises every node's floor; if
-  // the log fails, it is appended later, and this node serves no hit until then. A commit without an intent follows,
-  // so that other nodes do not count this change again.
-  // This node takes no writer's presence lock, and never changes the epoch.
+  // Tells all nodes that another program has changed `objects`, and possibly more. It appends two log entries:
+  // - A mark raises every node's floor. If the log fails, the mark is appended later, and this node serves no hit until
+  //   then.
+  // - A commit of `objects`, which has no intent, keeps other nodes from reporting the same change again.
+  // This does not make the node a writer: it does not take the presence lock `writing`, and never changes the epoch.
   void report_outside_change(std::vector<ObjectId> objects, Deadline deadline);
-  // For an entry with `stamp` that the backend has just contradicted while the log is unreachable. When the log answers
-  // again, and shows no change of the `covering` objects since then, the mark of report_outside_change() is appended.
-  // Does nothing if the log could not show every mutation, for example without an epoch lease. Sends no request.
+  // Remembers a possible outside change while the log is unreachable: the backend has just returned something that
+  // differs from a cache entry with `stamp`. When the log answers again, the node checks whether a mutation of the
+  // `covering` objects after `stamp` explains the difference. If none does, the node appends the same mark as
+  // report_outside_change().
+  // Does nothing if some mutations might be missing from the log, for example because the epoch lease has ended. Sends
+  // no request.
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
-  // Includes the reports of all nodes.
+  // The history of the outside changes that any node has reported in the log.
   OutsideChangeHistory& outside_changes();
-  // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older
-  // entries. If that fails, is_current() is false until the floor has been raised.
+  // Reports that `objects` may have changed without an entry in the log. Appends a mark, so that this node revalidates
+  // its older cache entries of these objects. If the append fails, is_current() is false until the floor has been
+  // raised.
   void require_revalidation(std::span<const ObjectId> objects);
-  // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor.
-  // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
-  // With `until`, it starts an upgrade period: a time in which a program without the log is expected to write. The
-  // first read after that time clears the reason.
+  // While `reason` is not empty, every hit is revalidated. Callers set a reason while outside changes may go unnoticed:
+  // with `cache.shared`, or while a DirectoryWatcher may miss changes. Clearing the reason raises the floor.
+  // Passing `until` starts an upgrade period, during which a program that does not use the log is expected to write.
+  // The first read after `until` clears the reason.
   void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
   bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;
-  // For a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may be
-  // called. The destructor then frees nothing.
+  // Call this in a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may
+  // be called. The destructor then frees nothing.
   void abandon_in_child() noexcept;
 
  private:

@@ -1,9 +1,11 @@
-// DeferredWait: the time until which a request of a finished mutation may still reach the backend.
+// DeferredWait: remembers until when a request of a finished mutation may still reach the backend.
 //
-// A kept IntentLock guards such a request, but only within its log:
-// - Any log is lost at a change of the epoch. Every process that has seen the lock therefore waits for its expiry
-//   before it writes in another epoch.
-// - A ring is also lost with its last process. The process that has kept the lock therefore stays until its expiry.
+// Such a late request could undo a later write. The mutation therefore leaves its IntentLock in the log until the lock
+// expires; this is a "kept" lock. But the lock disappears if its log is lost, so processes wait in these two cases:
+// - When the epoch changes, the new log lacks the lock. Every process that has seen the lock therefore waits for the
+//   lock's expiry before it writes in another epoch.
+// - A ring (the log in shared memory) is freed when its last process exits. The process that has kept the lock
+//   therefore does not exit before the lock's expiry.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -16,25 +18,26 @@ namespace ragfs {
 
 class DeferredWait {
  public:
-  // For a kept lock of any process, in the log of `epoch`.
+  // Records that some process has kept a lock until `expiry` in the log of `epoch`.
   void on_kept_lock(uint64_t epoch, Deadline expiry) {
     const MutexLock lock(mutex_);
     if (epoch != epoch_) end_of_earlier_epochs_ = end_;
     epoch_ = epoch;
     end_ = later(end_, expiry);
   }
-  // The expiry of the locks that the log of `epoch` lacks. It is in the past if there are none.
+  // Returns when a writer in `epoch` may proceed: the last expiry of the kept locks that were seen in other epochs. The
+  // time is in the past if there are no such locks.
   Deadline end_in(uint64_t epoch) const {
     const MutexLock lock(mutex_);
     return epoch == epoch_ ? end_of_earlier_epochs_ : end_;
   }
 
-  // For a lock that this process has kept in a ring.
+  // Records that this process has kept a lock in a ring, and must therefore keep the ring open until `expiry`.
   void stay_until(Deadline expiry) {
     const MutexLock lock(mutex_);
     end_of_stay_ = later(end_of_stay_, expiry);
   }
-  // It is in the past if the process may leave the ring.
+  // Returns the latest time that was passed to stay_until(). Once it has passed, the process may close the ring.
   Deadline end_of_stay() const {
     const MutexLock lock(mutex_);
     return end_of_stay_;
@@ -44,7 +47,7 @@ class DeferredWait {
   static Deadline later(Deadline a, Deadline b) { return a.at_monotonic_ns() > b.at_monotonic_ns() ? a : b; }
 
   mutable Mutex mutex_;
-  uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the last on_kept_lock()
+  uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;  // The epoch of the last on_kept_lock().
   Deadline end_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
   Deadline end_of_earlier_epochs_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
   Deadline end_of_stay_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);

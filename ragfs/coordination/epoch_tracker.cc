@@ -5,11 +5,13 @@
 namespace ragfs {
 namespace {
 
-// A later answer would grant a lease that has already ended.
+// A reader waits at most one lease for the epoch record. The lease counts from the request, so a later answer would
+// grant a lease that has already ended.
 constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
-// A reader revalidates instead of waiting longer for another thread, which may be a writer in a pending epoch.
+// How long a reader waits for another thread that is asking the source. The reader then revalidates instead, because
+// that thread may be a writer that waits for seconds until a pending epoch becomes active.
 constexpr int64_t kReaderGateTimeoutMs = 250;
-// Includes the attempts to open a log and to change the record.
+// Limits a whole renewal in the background, including its attempts to open a log and to change the epoch record.
 constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
 
 }  // namespace
@@ -52,11 +54,13 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
   const bool entered = gate_.run(deadline, [&] {
     if (current_suffices()) return;
     result = acquire(LogNeed::write, failed != nullptr ? failed->grant.epoch : 0, Deadline::never(), deadline);
-    // A missing record grants a lease that ends at the time of the request, which may equal `at_ns`.
+    // Accept a lease that ends exactly at `at_ns`. If the epoch record is missing, the lease ends at the time of the
+    // request, which may equal `at_ns`.
     if (result && (!(*result)->grant.may_write || (*result)->epoch_lease_until_ns < at_ns)) {
       result = fail(ErrorCode::unavailable, "the epoch record does not permit writes yet");
     }
-    // A command may join its log only now. The first reply is a gap, which would keep this write from being cached.
+    // A short-lived command may join its log only now, at its first write. The log's first reply is always a gap, and a
+    // gap during a write keeps the written content from being cached. So get that reply now, before the intent.
     if (must_acquire && result && (*result)->grant.log != nullptr && follower_.needs_new_floor()) {
       follower_.raise_floor(**result, LogFollower::kRequestTimeoutMs, deadline);
     }

@@ -1,6 +1,7 @@
 // EpochTracker: obtains epoch leases from a LogSource and passes them to the LogFollower.
 //
-// Only one thread asks the source at a time. Threads that wait meanwhile share its answer if that is recent enough.
+// An epoch lease is the time for which a node may trust the epoch record, which names the current log. Only one thread
+// asks the source at a time. The threads that wait meanwhile use that thread's lease if it is recent enough.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -19,13 +20,14 @@ class EpochTracker {
 
   // Tries to obtain the first lease.
   void join_epoch();
-  // Tries to obtain a lease that covers `at_ns`, unless there is one or the follower is blocked.
+  // Tries to obtain an epoch lease that is valid at `at_ns`. Does nothing if the node already has such a lease, or if
+  // it is in the mode `revalidate`, in which the background thread makes all retries.
   void renew_for_read(int64_t at_ns, Deadline deadline);
-  // Asks the source, unless another thread is doing so.
+  // Asks the source for a new lease, unless another thread is already asking.
   void renew_in_background();
-  // Returns the current session, which permits writes and whose lease covers `at_ns`. `failed` is a session whose log
-  // has just failed, or nullptr; it is returned only if the source grants that log again.
-  // Errors: timeout, unavailable, the source's.
+  // Returns the current session, once it permits writes and its epoch lease is valid at `at_ns`. `failed` is a session
+  // whose log has just failed, or nullptr. That session is returned only if the source grants its log again.
+  // Errors: timeout, unavailable, and those of the source.
   Result<std::shared_ptr<LogSession>> session_for_write(int64_t at_ns, const LogSession* failed, Deadline deadline);
   // LogGrant::renews_soon of the last grant.
   bool renews_soon() const { return renews_soon_.load(); }

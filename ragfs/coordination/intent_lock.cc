@@ -1,11 +1,13 @@
 // Each mutation first appends its intent, and then looks at the other open intents. The log orders the appends, so at
 // least one of two conflicting mutations sees the other.
-// - A mutation that sees an exclusive intent gives way: it commits its own intent, waits, and starts again.
-// - An exclusive mutation that sees shared intents keeps its own open, so that new writers cannot starve it. It gives
-//   way after kDrainMs, so that one slow writer does not block a whole subtree.
-// No mutation waits for long with an open intent, so there is no deadlock.
+// - A mutation that sees a conflicting exclusive intent backs off: it commits its own intent, waits, and starts again.
+// - An exclusive mutation that sees shared intents keeps its own intent open while it waits, so that new writers cannot
+//   starve it. It backs off after kDrainMs, because it would otherwise block a whole subtree for as long as one slow
+//   writer runs.
+// No mutation waits for long while its intent is open, so there is no deadlock.
 //
-// A renewal appends a new intent before it commits the old one. Every state of the log thus shows one of them.
+// To renew the lock, the holder appends a new intent before it commits the old intent. At least one of the two is
+// therefore open at all times.
 #include "ragfs/coordination/intent_lock.h"
 
 #include <algorithm>
@@ -24,12 +26,15 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kIntentRenewalMs = 4'000;
-constexpr int64_t kIntentUsableMs = IntentLock::kExpiryMs - 2'000;  // leaves time for a request in transit
+// The holder stops relying on an intent 2 s before other processes ignore it, so that a request in transit has time to
+// arrive.
+constexpr int64_t kIntentUsableMs = IntentLock::kExpiryMs - 2'000;
 constexpr int64_t kDrainMs = 1'000;
 constexpr int64_t kMaxLockWaitMs = 30'000;
 constexpr int kMaxLockPollMs = 25;
 constexpr size_t kMaxForbiddenStates = 64;
-// A full ring drops the intents that expire first, which are the kept locks.
+// A mutation relies on its kept lock, instead of waiting, only while fewer intents than this are open. A full ring
+// drops the intents that expire first, and kept locks have a shorter TTL than ordinary intents.
 constexpr size_t kMaxOpenIntentsToDefer = Ring::kSlots / 2;
 
 ObjectId forbidding_object(uint64_t state) { return mix64(state) & ~ObjectId{1}; }
@@ -38,7 +43,8 @@ std::unexpected<Error> still_locked() {
   return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
 }
 
-// The objects that stand for exclusive locks of `subtrees`. No cache entry depends on them.
+// Derives, from each of `subtrees`, the object that an intent names to lock that subtree exclusively. No cache entry
+// depends on these objects, so naming them invalidates nothing.
 std::vector<ObjectId> exclusive_objects(std::vector<ObjectId> subtrees) {
   for (ObjectId& object : subtrees) object = mix64(object) & ~ObjectId{1};
   std::ranges::sort(subtrees);
@@ -61,7 +67,9 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
       blocking_(exclusive_objects(objects.enclosing)),
       overlapping_(std::move(objects.entries)),
       only_lock_files_(objects.only_lock_files) {
-  // A large batch names a subtree instead of its files. It changes no lock file, and must not delay their renewal.
+  // A large batch of writes names an enclosing subtree instead of its files, so such subtrees normally count as
+  // overlapping. They do not count for a mutation of lock files: a batch changes no lock file, and must not delay the
+  // renewal of a path lock.
   if (!only_lock_files_) {
     overlapping_.insert(overlapping_.end(), objects.enclosing.begin(), objects.enclosing.end());
   }
@@ -73,7 +81,9 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
 
 IntentLock::~IntentLock() {
   intent_.entry.objects = changed_;
-  if (intent_.session->grant.log == nullptr) close(intent_.entry.id);  // the Coordinator has no log to commit it in
+  // If the epoch has no invalidation log, Coordinator::commit() appends nothing. The intent may be open in the lock
+  // log, so commit it here.
+  if (intent_.session->grant.log == nullptr) close(intent_.entry.id);
 }
 
 bool IntentLock::may_enter(State next) const {
@@ -112,17 +122,20 @@ void IntentLock::forbid(uint64_t state) {
 
 bool IntentLock::is_forbidden(uint64_t state) const {
   if (log() == nullptr) return false;
-  // After a change of the epoch, confirm() takes the lock again.
+  // holders_of() returns nullopt after a change of the epoch. Returning false is then safe, because confirm() either
+  // fails or takes the lock again, which waits for the kept locks of the earlier epoch.
   const std::optional<std::vector<uint64_t>> holders = holders_of({forbidding_object(state)});
   return holders && !holders->empty();
 }
 
-// The intent stays open meanwhile. That causes no deadlock, because a kept lock waits for nothing.
+// Our own intent stays open during this wait. That cannot cause a deadlock, because we wait only for kept locks, whose
+// mutations have ended and wait for nothing.
 Result<void> IntentLock::wait_until_allowed(uint64_t state, Deadline deadline) {
   for (int attempt = 0; is_forbidden(state); ++attempt) {
     if (caller_gave_up(deadline)) return still_locked();
     RAGFS_RETURN_IF_ERROR(renew());
-    (void)poll(attempt);  // without a reply, holders_of() lets the kept lock expire
+    // Ignore a failed poll. Even without replies from the log, holders_of() omits the kept lock once it has expired.
+    (void)poll(attempt);
   }
   return {};
 }
@@ -138,7 +151,8 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
   const Deadline expiry = Deadline::in_ms(kExpiryMs);
-  // Other processes learn this from the log, if the append succeeds.
+  // Record the kept lock for this process directly, because the append below may fail. Other processes learn of the
+  // lock from the log if the append succeeds.
   if (!only_lock_files_) announcer_.follower().deferred_wait().on_kept_lock(intent_.session->grant.epoch, expiry);
   if (is_lost()) return expiry;
   LogEntry kept = intent_.entry;
@@ -152,7 +166,8 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   if (!exchange(&kept)) return expiry;
   if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;
 
-  // A ring ends with the last process of its host, and other hosts do not see it.
+  // The lock is in a ring, which is freed when the last process of its host exits, and which other hosts do not see. So
+  // either the caller waits for the expiry now, or this process keeps the ring open until then.
   if (wait == Wait::by_caller || !can_defer_wait()) return expiry;
   announcer_.follower().deferred_wait().stay_until(expiry);
   return at_once;
@@ -161,7 +176,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
 InvalidationLog* IntentLock::log() const {
   const LogGrant& grant = intent_.session->grant;
   if (grant.log != nullptr) return grant.log.get();
-  return intent_.reply.gap ? grant.lock_log.get() : nullptr;  // without a reply, the append has failed
+  // Every reply of the lock log is a gap, because we always ask from position 0. If `reply` is not a gap, the append to
+  // the lock log has failed, and the mutation has no lock.
+  return intent_.reply.gap ? grant.lock_log.get() : nullptr;
 }
 
 int64_t IntentLock::age_ms() const { return (boot_clock().monotonic_ns() - intent_.sent_ns) / kNsPerMs; }
@@ -208,10 +225,11 @@ std::optional<std::vector<uint64_t>> IntentLock::holders_of(const std::vector<Ob
 }
 
 bool IntentLock::poll(int attempt) {
-  // The random part separates two mutations that have given way to each other.
+  // Pause for a random time, so that two mutations that have backed off from each other do not collide again.
   const auto limit_ns = static_cast<uint64_t>(std::min(2 + attempt, kMaxLockPollMs) * kNsPerMs);
   sleep_interruptibly(Deadline::in_ns(static_cast<int64_t>(random_u64() % limit_ns)));
-  (void)is_interrupted();  // the pause may be too short to run the check
+  // Check for an interrupt explicitly, because the pause may have been too short to run the check.
+  (void)is_interrupted();
   Result<LogReply> reply = poll_log();
   if (!reply) return false;
   intent_.reply = *std::move(reply);
@@ -288,7 +306,9 @@ Result<void> IntentLock::renew() {
   if (!is_lost() && log() != nullptr && age_ms() >= kIntentRenewalMs) {
     const uint64_t old_id = intent_.entry.id;
     const int64_t usable_until_ns = intent_.sent_ns + kIntentUsableMs * kNsPerMs;
-    intent_.covering.clear();  // a new overlap check would miss the changes so far
+    // Do not cache the written content after a renewal. The new intent would start a new overlap check, which would
+    // miss the changes since the first intent.
+    intent_.covering.clear();
     const Result<void> appended = announcer_.append_intent(intent_, Deadline::never());
     append_to_lock_log();
     if (!close(old_id) || !appended || boot_clock().monotonic_ns() >= usable_until_ns) lose();
@@ -307,7 +327,8 @@ Result<void> IntentLock::wait_for_epoch_lease(Deadline deadline) {
 }
 
 Result<void> IntentLock::confirm(Deadline deadline) {
-  // A writer with another log waits only until the epoch lease has ended.
+  // An exclusive lock that the mutation depends on also needs a valid epoch lease. A writer that switches to another
+  // log does not see our lock, and waits only until the leases of our epoch have ended.
   if (on_loss_ == OnLoss::stop && has_exclusive_intent() && intent_.session->grant.log != nullptr) {
     RAGFS_RETURN_IF_ERROR(wait_for_epoch_lease(deadline));
   }
@@ -319,7 +340,8 @@ Result<void> IntentLock::confirm(Deadline deadline) {
   if (acquired) acquired = acquire(deadline);
   if (!acquired) {
     lose();
-    require();  // the other requests of a batch fail at once
+    // Do not try to take the lock again, so that the other requests of a batch fail at once.
+    require();
   }
   return acquired;
 }

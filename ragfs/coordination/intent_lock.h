@@ -1,13 +1,15 @@
-// IntentLock: uses the intent of a mutation as a lock between processes, for a backend that cannot order them itself.
+// IntentLock: uses a mutation's intent in the invalidation log as a lock between processes. It is for backends that
+// cannot order concurrent mutations themselves.
 //
-// Every intent is a shared lock of its paths, which costs no request. A backend makes it exclusive for an operation
-// that is not atomic there, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
+// Every intent is a shared lock on its paths, which costs no additional request. A backend makes the lock exclusive for
+// an operation that it cannot do atomically, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
+// The lock has these transitions:
 //
 //   from                         to                cause
-//   shared, lost_shared          exclusive_in_log  make_exclusive() begins; a lost lock must not be required
-//   exclusive_in_log             exclusive         it has the lock, and finds no writer with another log
-//   shared                       lost_shared       a missed renewal, a new epoch, or the deadline during a wait
-//   exclusive_in_log, exclusive  lost_exclusive    the same
+//   shared, lost_shared          exclusive_in_log  make_exclusive() begins, unless a lost lock is required (require())
+//   exclusive_in_log             exclusive         make_exclusive() has the lock, and finds no writer with another log
+//   shared                       lost_shared       a renewal is missed, the epoch changes, or a wait times out
+//   exclusive_in_log, exclusive  lost_exclusive    the same causes as in the previous row
 //   lost_shared, lost_exclusive  shared            confirm() takes the lock again, unless require() was called
 //
 // The first state is `shared`. Only enter() changes the state.
@@ -26,134 +28,162 @@ namespace ragfs {
 
 class MutationAnnouncer;
 
-// The objects that identify the locked paths in the log.
+// The objects (hashes) that identify the locked paths in the log.
 struct LockedObjects {
-  std::vector<ObjectId> subtrees;   // at the paths
-  std::vector<ObjectId> enclosing;  // the subtrees at and above the paths
-  std::vector<ObjectId> entries;    // the files and listings at the paths; a change below a path names its listing
-  bool only_lock_files = false;     // all paths are files of path locks
+  std::vector<ObjectId> subtrees;   // The subtrees at the paths.
+  std::vector<ObjectId> enclosing;  // The subtrees at and above the paths.
+  // The files and listings at the paths. A mutation below a path also names that path's listing, so these objects
+  // detect it too.
+  std::vector<ObjectId> entries;
+  bool only_lock_files = false;  // True if all paths are the lock files of path locks.
 };
 
-// The writers that an exclusive lock keeps away.
+// Which writers have to wait for an exclusive lock.
 enum class Excluded : uint8_t {
   all_writers,
-  some_writers,  // the others use another log, or none
+  some_writers,  // Other writers may use another log, or none, and then do not see the lock.
 };
 
 class IntentLock {
  public:
-  // Other processes ignore an intent that they have seen open for this long, so a dead holder blocks nobody for longer.
+  // Other processes ignore an intent once they have seen it open for this long. A holder that has died therefore blocks
+  // them for at most this time.
   static constexpr int64_t kExpiryMs = kIntentLockExpiryMs;
-  // Marks the intent that stands for a call with an unknown outcome. Such an intent is not a lock.
+  // After a backend call with an unknown outcome, a second intent keeps the paths uncached for a while. That intent
+  // includes this object, which tells other mutations not to treat it as a lock.
   static constexpr ObjectId kLateCallObject = 2;
 
-  // How the lock outlasts its mutation, from the weakest to the strongest.
+  // Whether the lock stays in the log after its mutation, and in which mode. `as_held` means exclusive if the lock has
+  // ever been exclusive, and otherwise shared. The values are ordered from the weakest to the strongest.
   enum class Kept : uint8_t { no, shared, as_held, exclusive };
-  // Who waits for the expiry of a lock that is kept in a ring.
+  // A lock that is kept in a ring disappears with the ring's last process, so somebody must wait for the lock's expiry.
+  // With `by_caller`, the mutation returns only after the expiry.
   enum class Wait : uint8_t {
     by_caller,
-    deferred,  // only if the ring is lost (deferred_wait.h); for a backend whose writers are all expected to use it
+    // The mutation returns at once, and processes wait only before they exit or write in another epoch
+    // (deferred_wait.h). Use this only if all writers of the backend are expected to use this ring.
+    deferred,
   };
 
   // See Coordinator::lock_of().
   IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects);
-  // Must run before the intent is committed, which releases the lock.
+  // The destructor must run before the intent is committed. It is the commit that releases the lock.
   ~IntentLock();
   IntentLock(const IntentLock&) = delete;
   IntentLock& operator=(const IntentLock&) = delete;
 
   // Waits until no other process has an exclusive lock at or above the paths.
-  // Errors: lock_conflict at the deadline, or after 30 s; those of Coordinator::begin().
+  // Errors: lock_conflict at the deadline, or after 30 s; the errors of Coordinator::begin().
   Result<void> acquire(Deadline deadline);
-  // Also waits for all other mutations at or below the paths, and keeps new ones waiting. The shared lock may be
-  // released meanwhile. Errors: those of renew() and acquire().
+  // Makes the lock exclusive: waits for all other mutations at or below the paths, and makes new mutations wait. The
+  // shared lock may be released during this call.
+  // Errors: those of renew() and acquire().
   Result<Excluded> make_exclusive(Deadline deadline);
   bool is_exclusive() const { return state_ == State::exclusive; }
-  // Declares that the mutation depends on what it has read under the lock, so that it must stop if the lock is lost.
+  // Makes the lock "required": the mutation depends on what it has read under the lock, so it must stop if the lock is
+  // lost.
   void require() { on_loss_ = OnLoss::stop; }
 
-  // Must be called at least once a second. Errors: lock_conflict if a required lock is lost.
+  // Renews the lock if that is due. Must be called at least once a second.
+  // Errors: lock_conflict if the lock is lost and require() was called.
   Result<void> renew();
-  // Must be called before each request that changes data. Takes a lost lock again, unless it is required.
+  // Must be called before each request that changes data. If the lock was lost, takes it again, unless require() was
+  // called.
   // Errors: those of renew() and acquire().
   Result<void> confirm(Deadline deadline);
-  // For a request that may still be in transit: the lock outlasts the mutation by kExpiryMs.
+  // Call this if a request may still be in transit. The lock is then "kept": it stays in the log for kExpiryMs after
+  // the mutation has ended, so that the late request cannot undo a later mutation.
   void keep_until_expiry(Kept how = Kept::as_held) { kept_ = std::max(kept_, how); }
-  // Follows keep_until_expiry() for a request that applies only in one state of the backend, which `state` identifies.
+  // Call this after keep_until_expiry() if the late request is conditional, and takes effect only while the backend is
+  // in one state, such as a key with a certain ETag. `state` is a hash of that state. Until the kept lock expires,
+  // other mutations wait before they bring the backend back into that state.
   void forbid(uint64_t state);
-  // Follows keep_until_expiry() if the backend may ignore the conditions of requests.
+  // Call this after keep_until_expiry() if the backend may ignore the conditions of requests. guard_late_requests()
+  // then treats Wait::deferred as Wait::by_caller.
   void refuse_deferred_wait() { backend_wait_ = Wait::by_caller; }
-  // Whether the kept lock of another mutation forbids `state`. Sends no request.
+  // Whether another mutation has passed `state` to forbid(), and its kept lock has not expired yet. Sends no request.
   bool is_forbidden(uint64_t state) const;
-  // Must precede a request that could restore `state`. Errors: lock_conflict at the deadline; those of renew().
+  // Waits until is_forbidden(state) is false. Must be called before a request that could bring the backend back into
+  // `state`.
+  // Errors: lock_conflict at the deadline; those of renew().
   Result<void> wait_until_allowed(uint64_t state, Deadline deadline);
-  // Must be called once, after the last request. Leaves the lock that keep_until_expiry() has asked for. Returns the
-  // time from which the mutation may be acknowledged. That is the lock's expiry if a later writer could miss the lock.
+  // Must be called once, after the mutation's last request. If keep_until_expiry() was called, appends the kept lock to
+  // the log. Returns the earliest time at which the mutation may report success. If a later writer might not see the
+  // kept lock, that time is the lock's expiry; otherwise it is in the past.
   Deadline guard_late_requests(Wait wait);
 
  private:
   enum class State : uint8_t {
     shared,
-    exclusive_in_log,  // the intent is exclusive, but other writers are not known to be excluded
+    exclusive_in_log,  // The intent is exclusive, but other writers are not yet known to be excluded.
     exclusive,
     lost_shared,
-    lost_exclusive,  // make_exclusive() does not take it again
+    lost_exclusive,  // make_exclusive() does not take the lock again from this state.
   };
   enum class OnLoss : uint8_t { take_again, stop };
 
   bool may_enter(State next) const;
   void enter(State next);
-  // Does nothing if the lock is already lost.
+  // Moves to the matching lost state. Does nothing if the lock is already lost.
   void lose();
   bool is_lost() const { return state_ == State::lost_shared || state_ == State::lost_exclusive; }
   bool has_exclusive_intent() const { return state_ == State::exclusive_in_log || state_ == State::exclusive; }
   // Whether every writer of the backend uses log().
   bool has_common_log() const;
-  // The log in which the intent is a lock, or nullptr.
+  // The log in which this intent serves as a lock, or nullptr if there is no such log.
   InvalidationLog* log() const;
-  // Appends `entry` unless it is nullptr.
+  // Sends one request to log(), and returns the reply. The request appends `entry` unless it is nullptr.
   Result<LogReply> exchange(const LogEntry* entry) const;
   Result<LogReply> poll_log() const { return exchange(nullptr); }
-  // Appends the intent to LogGrant::lock_log, if the epoch has no other log. After a failure, the mutation has no lock.
+  // If the epoch has no invalidation log, appends the intent to LogGrant::lock_log instead. If that append fails, the
+  // mutation continues without a lock.
   void append_to_lock_log();
   // Commits the intent `id`. Returns whether it was still open.
   bool close(uint64_t id) const;
   // Appends the intent again with a new ID, in the current epoch.
   Result<void> reopen(Deadline deadline);
-  // Calls `visit(id, objects)` for each open intent, as of the last reply or later. Returns false instead if the epoch
-  // has changed.
+  // Calls `visit(id, objects)` for each open intent, and returns true. The intents are at least as recent as the log's
+  // last reply to this lock. If the epoch has changed, returns false without a call.
   template <typename Visit>
   bool visit_open_intents(const Visit& visit) const;
-  // Returns the unexpired intents of other mutations that name one of `objects`, as of the last reply or later.
-  // Returns nullopt if the epoch has changed.
+  // Returns the IDs of the unexpired intents of other mutations that name any of `objects`, which must be sorted. The
+  // result is at least as recent as the log's last reply to this lock. Returns nullopt if the epoch has changed.
   std::optional<std::vector<uint64_t>> holders_of(const std::vector<ObjectId>& objects) const;
   // Pauses, and then polls the log. Returns false if the log has failed.
   bool poll(int attempt);
-  // Returns the intents for which this mutation must give way, or nullopt if the log cannot tell.
+  // Returns the IDs of the conflicting intents for which this mutation must close its own intent and wait. Returns
+  // nullopt if the log has failed or the epoch has changed.
   std::optional<std::vector<uint64_t>> find_blockers(Deadline deadline);
   void wait_for(const std::vector<uint64_t>& blockers, Deadline deadline);
-  // Renews the required lock while the epoch record cannot be read.
+  // Waits until this node has an epoch lease. While the epoch record cannot be read, it keeps renewing the lock, which
+  // must be a required one.
   // Errors: lock_conflict at the deadline, or after 30 s.
   Result<void> wait_for_epoch_lease(Deadline deadline);
-  // Waits, without the lock, for the late requests from an earlier epoch. Errors: as acquire().
+  // If locks were kept in the log of an earlier epoch, releases this lock, waits until they have expired, and appends
+  // the intent again.
+  // Errors: as acquire().
   Result<void> finish_deferred_wait(Deadline deadline);
-  // Whether the lock that has just been kept in a ring can replace the caller's wait.
+  // Whether the mutation may return before the expiry of the lock that it has just kept in a ring (Wait::deferred).
   bool can_defer_wait() const;
   int64_t age_ms() const;
 
   MutationAnnouncer& announcer_;
   Coordinator::Intent::State& intent_;
-  const std::vector<ObjectId> changed_;    // the objects of the intent while it is shared
-  const std::vector<ObjectId> exclusive_;  // those that it has in addition while it is exclusive
-  const std::vector<ObjectId> blocking_;   // sorted; named by the exclusive intents that cover this one
-  std::vector<ObjectId> overlapping_;      // sorted; named by all intents that overlap this one
+  const std::vector<ObjectId> changed_;    // The objects that the intent names while it is shared.
+  const std::vector<ObjectId> exclusive_;  // The additional objects that it names while it is exclusive.
+  // An exclusive intent at or above our paths names at least one of these objects. Sorted.
+  const std::vector<ObjectId> blocking_;
+  // Every intent that overlaps our paths names at least one of these objects. Sorted.
+  std::vector<ObjectId> overlapping_;
   const bool only_lock_files_;
   State state_ = State::shared;
-  bool has_been_exclusive_ = false;  // a lost lock is taken again as a shared one
+  // Remembered separately from state_, because confirm() takes a lost exclusive lock again as a shared lock.
+  bool has_been_exclusive_ = false;
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
-  std::vector<ObjectId> forbidden_;     // the further objects of the kept intent; bounded
-  Wait backend_wait_ = Wait::deferred;  // the most that the backend allows
+  // One object for each call of forbid(), up to a limit. The kept intent names them in addition to changed_.
+  std::vector<ObjectId> forbidden_;
+  Wait backend_wait_ = Wait::deferred;  // Wait::by_caller after refuse_deferred_wait().
 };
 
 }  // namespace ragfs

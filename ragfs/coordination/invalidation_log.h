@@ -1,6 +1,7 @@
 // InvalidationLog: the ordered log in which all writers of a tree announce their mutations.
 //
-// It is a ring in shared memory on one host (ring_log.h), and a Redis Stream across hosts (redis/redis_log.h).
+// On one host, the log is a ring buffer in shared memory, the "ring" (ring_log.h). Across hosts, it is a Redis Stream
+// (redis/redis_log.h).
 // Thread safety: all methods of a log may be called concurrently.
 #pragma once
 
@@ -16,13 +17,14 @@
 
 namespace ragfs {
 
-// Names a file entry, a listing or a subtree: KeySpace::key_hash(), with the lowest bit set only for a subtree.
+// Identifies an "object", which is the file, the listing or the whole subtree at a path. The value is
+// KeySpace::key_hash(), with the lowest bit set only for a subtree.
 using ObjectId = uint64_t;
 
-inline constexpr size_t kMaxLogObjects = 500;  // per entry
+inline constexpr size_t kMaxLogObjects = 500;  // The limit for one log entry.
 inline constexpr int64_t kIntentTtlMs = 30'000;
 inline constexpr int64_t kIntentLockExpiryMs = 12'000;  // see IntentLock
-// The length of epoch and presence leases. All nodes must agree on it, so it is not a setting.
+// The length of the epoch lease and of the presence lease. All nodes must use the same value, so it is not a setting.
 inline constexpr int64_t kLeaseMs = 2'000;
 
 // The clock of all leases. Its monotonic_ns() is CLOCK_BOOTTIME, which keeps running while the host is suspended.
@@ -30,36 +32,43 @@ inline constexpr int64_t kLeaseMs = 2'000;
 const Clock& boot_clock();
 
 enum class LogEntryKind : uint8_t {
-  intent = 1,  // a mutation begins
-  commit = 2,  // it has ended
-  expiry = 3,  // the log has closed its intent
-  mark = 4,    // gives one node a position above the stamp of every running fill
+  intent = 1,  // A mutation begins.
+  commit = 2,  // A mutation has ended.
+  expiry = 3,  // The log has closed an intent that was not committed in time.
+  // Advances the head of the log without a mutation. The node that appends the mark thus gets a position above all
+  // existing stamps, including those of running fills, and revalidates the cache entries below that position.
+  mark = 4,
 };
 
 struct LogEntry {
   LogEntryKind kind = LogEntryKind::mark;
-  uint64_t id = 0;  // random and not 0; a commit or expiry has the ID of its intent
+  uint64_t id = 0;  // Random and not 0. A commit or expiry has the ID of its intent.
   std::vector<ObjectId> objects;
-  int64_t ttl_ms = 0;     // of an intent; only in requests
-  uint64_t position = 0;  // only in replies; increasing, but not consecutive
+  int64_t ttl_ms = 0;     // For an intent: the time until it expires. Set only in requests.
+  uint64_t position = 0;  // Set only in replies. Positions increase, but need not be consecutive.
 };
 
-// A mark with this object makes every node raise its floor.
+// If this is the last object of a mark, the mark reports a change by another program, and every node raises its floor.
 inline constexpr ObjectId kOutsideChangeObject = 10;
 inline bool reports_outside_change(const LogEntry& entry) {
   return entry.kind == LogEntryKind::mark && !entry.objects.empty() && entry.objects.back() == kOutsideChangeObject;
 }
 
-// An intent with this object is a lock that is kept for a request which may still be in transit.
+// If this is the last object of an intent, the intent is a "kept" lock: its mutation has ended, but one of its requests
+// may still be in transit (see IntentLock::keep_until_expiry()).
 inline constexpr ObjectId kKeptLockObject = 12;
 inline bool is_kept_lock(const LogEntry& entry) {
   return entry.kind == LogEntryKind::intent && !entry.objects.empty() && entry.objects.back() == kKeptLockObject;
 }
 
 struct LogReply {
-  uint64_t head = 0;             // the position of the appended entry, if there is one; at least 1
-  bool gap = false;              // `entries` holds the open intents instead of the entries after `after`
-  bool intent_was_open = false;  // for a commit
+  // The log's latest position, which is at least 1. If the request has appended an entry, this is that entry's
+  // position.
+  uint64_t head = 0;
+  // True if the log cannot return all entries after the requested position. `entries` then holds the open intents
+  // instead.
+  bool gap = false;
+  bool intent_was_open = false;  // For a commit: whether its intent was still open.
   std::vector<LogEntry> entries;
 };
 
@@ -68,15 +77,17 @@ class InvalidationLog {
   virtual ~InvalidationLog() = default;
   // Identifies this log. An ID is never reused.
   virtual const std::string& id() const = 0;
-  // Atomically expires overdue intents, appends `entry` unless it is nullptr, and returns the entries after `after`,
-  // including the appended one. If the log no longer has all of them, the reply is a gap (LogReply::gap).
-  // `after == 0` always yields a gap. A call without an entry is a poll.
-  // Never sends a request twice; after an error, the entry may have been appended.
+  // Does three things atomically: expires the overdue intents, appends `entry` unless it is nullptr, and returns the
+  // entries after the position `after`, including the appended entry. A call without an entry is a "poll".
+  // If the log no longer has all those entries, or if `after` is 0, the reply is a gap (LogReply::gap).
+  // An append is never sent twice. After an error, the entry may or may not have been appended.
   // Errors: not_found (the log is lost for good), timeout, unavailable.
   virtual Result<LogReply> exchange(uint64_t after, const LogEntry* entry, Deadline deadline) = 0;
-  // The head in shared memory, valid while this object exists; nullptr if readers need a read lease.
+  // Returns the address of the log's latest position in shared memory, which is valid while this object exists. Returns
+  // nullptr if the log is on a server; readers then need a read lease instead.
   virtual const std::atomic<uint64_t>* shared_head() const = 0;
-  // True if the log's name now refers to another log. One system call; always false for Redis.
+  // True if opening the tree's log again would yield another log, for example because the ring's file was deleted.
+  // Costs one system call for a ring, and is always false for Redis.
   virtual bool is_replaced() const = 0;
 };
 

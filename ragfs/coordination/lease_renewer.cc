@@ -7,13 +7,14 @@ namespace {
 
 constexpr int64_t kRenewerTickMs = 500;
 constexpr int64_t kRecentReadMs = 1'000;
-// Ticks between two reads of the epoch record. Even an idle node must leave an old epoch, because its presence locks
-// make the other processes on its host revalidate.
+// The number of ticks between two reads of the epoch record. Even an idle node reads the record, because it must notice
+// a new epoch: its presence locks for the old log would make the other processes on its host revalidate.
 constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
-// For each probe, the kernel walks the presence locks of all nodes on the host. The total cost is thus quadratic, and
-// 170 idle nodes would use most of a core. A few slow probes only show that the thread was preempted.
+// An idle node stops probing for foreign writers after kMaxSlowProbes slow probes in a row. For each probe, the kernel
+// walks the presence locks of all nodes on the host, so the total cost is quadratic: 170 idle nodes would use most of a
+// core. A few slow probes are tolerated, because they may only mean that the thread was preempted.
 constexpr int64_t kSlowProbeNs = kNsPerMs;
 constexpr int64_t kMaxSlowProbes = 20;
 
@@ -32,13 +33,14 @@ LeaseRenewer::~LeaseRenewer() {
 void LeaseRenewer::start() {
   if (started_.load() || started_.exchange(true)) return;
   next_tick_ = Deadline::in_ms(kRenewerTickMs);
-  if (!task_.wake_at(next_tick_)) started_ = false;  // the next call tries again
+  if (!task_.wake_at(next_tick_)) started_ = false;  // If no thread could be started, the next call tries again.
 }
 
 void LeaseRenewer::join_log() {
   epochs_.join_epoch();
   catch_up(options_.clock->monotonic_ns(), kMarkRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
-  // A pending epoch or a failure at the start is then retried soon.
+  // If the start has failed or the epoch is pending, treat the node as busy, so that the background thread retries
+  // soon.
   if (follower_.is_blocked()) note_use();
 }
 
@@ -64,7 +66,8 @@ bool LeaseRenewer::try_poll_ring() {
 void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline) {
   poll_gate_.run(wait, [&] {
     const std::shared_ptr<LogSession> session = follower_.session();
-    // Threads that have waited for a poll also share its failure.
+    // If another thread's poll has failed since `at_ns`, do not try again. Otherwise, each of the waiting threads would
+    // wait for the failing log in turn.
     if (session == nullptr || session->grant.log == nullptr || poll_failed_at_ns_ > at_ns) return;
     if (!follower_.has_presence_lease(at_ns)) follower_.renew_presence_lease(*session);
     bool succeeded = true;
@@ -98,7 +101,8 @@ void LeaseRenewer::tick() {
   bool is_gone = follower_.lost_epoch() != 0;
   bool is_leased = true;
   bool has_log = false;
-  // The session is released before the renewal, because its presence locks would be foreign to the next session.
+  // Hold the session only inside this block, and not during the renewal below. The renewal may start a new session,
+  // which would take the presence locks of the old session for those of a foreign process.
   if (const std::shared_ptr<LogSession> session = follower_.session()) {
     has_log = session->grant.log != nullptr;
     is_gone = is_gone || (has_log && session->grant.log->is_replaced());
@@ -113,15 +117,16 @@ void LeaseRenewer::tick() {
 }
 
 void LeaseRenewer::request_epoch_renewal() {
-  if (is_renewing_epoch_.exchange(true)) return;  // the next tick tries again
+  if (is_renewing_epoch_.exchange(true)) return;  // A renewal is running. The next tick tries again.
   ticks_since_renewal_ = 0;
-  if (!epoch_task_.wake()) (void)renew_epoch();  // no thread can be started
+  if (!epoch_task_.wake()) (void)renew_epoch();  // Without a second thread, renew on this thread.
 }
 
 Deadline LeaseRenewer::renew_epoch() {
   epochs_.renew_in_background();
   is_renewing_epoch_ = false;
-  // The other thread joins a new log, because it may still hold the presence locks of the previous session.
+  // If the epoch has changed, let the thread of task_ join the new log. That thread may still hold the previous
+  // session, whose presence locks would look foreign to a probe from this thread.
   if (follower_.needs_new_floor()) should_catch_up_ = true;
   (void)task_.wake();
   return Deadline::never();
@@ -129,7 +134,8 @@ Deadline LeaseRenewer::renew_epoch() {
 
 bool LeaseRenewer::stays_current() const {
   if (!options_.caches) return false;
-  // A blocked node continues, because its readers leave all retries to this thread.
+  // A node in the mode `revalidate` keeps probing and polling even if it is idle. Its readers do not retry, so only
+  // this thread can end that mode.
   return consecutive_slow_probes_ < kMaxSlowProbes || !recently_used_until_.expired() || follower_.is_blocked();
 }
 
@@ -146,7 +152,7 @@ Deadline LeaseRenewer::poll_ahead() {
   if (session->is_ring) return {};
   const int64_t interval_ns = std::max(session->grant.read_lease_ns / 2, kNsPerMs / 2);
   const Deadline next = Deadline::in_ns(interval_ns);
-  // The lease must last until the next poll has been answered.
+  // Poll now unless the read lease lasts until the next poll has been answered. Allow half an interval for the answer.
   const int64_t needed_until_ns = options_.clock->monotonic_ns() + interval_ns + interval_ns / 2;
   if (session->grant.log != nullptr && !follower_.is_synchronized(needed_until_ns)) {
     poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.poll(*session, 0, Deadline::never()); });

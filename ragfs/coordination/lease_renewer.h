@@ -1,13 +1,15 @@
 // LeaseRenewer: decides when a node renews its leases: on demand for a read, and ahead of time in the background.
 //
-// An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
-// if it may be behind. The interval between its reads of the epoch record is:
+// The background thread wakes twice a second, even if the node is idle. It renews the presence lease by probing for
+// writers on this host that use another log. It also checks that the ring still exists, and polls the log if the view
+// may be behind. The interval between two reads of the epoch record is:
 // - 0.5 s while the nodes are choosing a log;
 // - otherwise 1 s if the node was used within its idle timeout;
-// - otherwise 5 s if it has no log, or if the log or the record has failed;
+// - otherwise 5 s if the node has no log, or if a request to the log or a read of the record has failed;
 // - otherwise 30 s. The epoch lease then lapses, and the next read or write renews it.
-// A second thread reads the record, so that a slow backend cannot make the presence lease lapse.
-// If its probes stay slow, a node lets its presence lease lapse too after the idle timeout.
+// A second thread reads the epoch record, so that a slow backend cannot make the presence lease lapse.
+// If the probes are slow many times in a row, a node that has reached its idle timeout stops probing, and its presence
+// lease lapses too.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -22,28 +24,31 @@ class LeaseRenewer {
  public:
   // How long a read waits for the lock of a ring before it revalidates.
   static constexpr int64_t kReadRingTimeoutMs = 1;
-  // The same for a mark outside a read.
+  // How long the append of a mark, or a poll, waits for the lock of a ring if it is not part of a read.
   static constexpr int64_t kMarkRingTimeoutMs = 100;
 
-  // The arguments must outlive the renewer. Its destructor interrupts a running request of the background thread.
+  // The arguments must outlive the renewer. The destructor interrupts a running request of the background thread.
   LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
   ~LeaseRenewer();
 
-  // Starts the background thread, unless it is running. Without it, a node is slower but never stale.
+  // Starts the background thread, unless it is running. Without the thread, reads renew the leases themselves, which is
+  // slower but causes no stale read.
   void start();
   // Obtains the first leases.
   void join_log();
-  // Renews what is needed to cover a read that starts now. Returns false if that failed.
+  // Renews the leases that a read needs if it starts now. Returns false if that has failed.
   bool renew_for_read(int64_t ring_timeout_ms, Deadline deadline);
-  // The same if that takes only a poll of a ring whose lock is free, and no other thread is polling.
+  // Like renew_for_read(), but never waits. It only polls a ring, and only if the ring's lock is free and no other
+  // thread is polling.
   bool try_poll_ring();
-  // Keeps the epoch lease renewed until the idle timeout.
+  // Records a use of the node, so that the background thread keeps renewing the epoch lease until the idle timeout.
   void note_use() { was_used_.store(true, std::memory_order_relaxed); }
   void set_idle_timeout_ms(int64_t timeout_ms) { idle_timeout_ms_ = timeout_ms; }
 
  private:
-  // Obtains a presence lease, a floor and a read lease that cover `at_ns`, as far as they are missing.
-  // `wait` limits the wait for another thread that is doing so. `deadline` limits the request to the log.
+  // Prepares a read at `at_ns`: renews the presence lease, raises the floor and polls the log, each only if necessary.
+  // Only one thread does this at a time. `wait` limits the wait for another such thread, and `deadline` limits the
+  // request to the log.
   void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
   Deadline run();
   void tick();
@@ -53,7 +58,8 @@ class LeaseRenewer {
   bool stays_current() const;
   // Renews the presence lease, and counts slow probes.
   void probe(const LogSession& session);
-  // Polls Redis before the read lease ends. Returns the time of the next poll.
+  // If the node was read recently, polls Redis before the read lease ends, so that hits need not wait for a poll.
+  // Returns the time of the next poll.
   Deadline poll_ahead();
 
   const CoordinatorOptions& options_;

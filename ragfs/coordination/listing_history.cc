@@ -7,7 +7,9 @@
 namespace ragfs {
 namespace {
 
-// Adds the child of `listing` in the chain of one item. Returns false if the item names `listing` outside its chain.
+// `objects` belongs to one log item. If the item's chain includes `listing`, adds the child that may have changed to
+// `children`. Returns false if the item names `listing` before any chain marker, because any child may then have
+// changed.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
   if (named == objects.end()) return true;
@@ -43,7 +45,8 @@ void ListingHistory::add(const LogEntry& entry) {
   }
   if (entry.kind != LogEntryKind::mark) open_intents_.erase(entry.id);
   if (entry.objects.empty()) return;
-  // The logs of other backends have no chains, and need no memory here.
+  // Only the items of object stores have chains. Store nothing until the first chain appears, so that other backends
+  // use no memory for the history.
   if (items_.empty() && std::ranges::none_of(entry.objects, is_chain_marker)) {
     complete_after_ = entry.position;
     return;

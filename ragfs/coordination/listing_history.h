@@ -1,11 +1,14 @@
-// ListingHistory: the recent items of an invalidation log, to find out which entries of a listing they may have
-// changed.
+// ListingHistory: keeps the recent items of an invalidation log, to find out which children of a cached listing these
+// items may have changed.
 //
-// In an object store, a mutation names the listings of all its ancestors, although most of them stay the same. It
-// therefore ends its objects with a "chain": those listings from the deepest to the root, with ChainMarkers between
-// them. A listing after a marker has changed at most in its entry for the previous listing's directory. For example, a
-// write of /a/b/f names: file /a/b/f, listing /a/b, child_may_appear, listing /a, listing /.
-// Bounds: the open intents, and other items with kMaxObjects objects in total.
+// In an object store, a directory exists only while there is a key below it. A mutation therefore invalidates the
+// listings of all its ancestors, although most of them stay the same. To let readers keep such listings, the mutation
+// ends its list of objects with a "chain": the ancestors' listings from the deepest to the root, with ChainMarkers
+// between them. In a listing that follows a marker, only one child can have changed: the directory whose listing
+// precedes it in the chain.
+// For example, a write of /a/b/f names: file /a/b/f, listing /a/b, child_may_appear, listing /a, listing /. So /a can
+// only have gained the child b, and / can only have gained the child a.
+// Bounds: the history holds all open intents, and other items with at most kMaxObjects objects in total.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -21,11 +24,13 @@
 
 namespace ragfs {
 
-// A marker applies up to the next one. These values are a part of the log's format.
+// Says how the child of a listing in a chain may change. A marker applies to all listings up to the next marker. These
+// values are a part of the log's format.
 enum class ChainMarker : ObjectId {
-  child_may_appear = 4,   // as a directory; one that exists stays as it is
-  child_may_change = 6,   // in any way
-  child_is_unlisted = 8,  // the child is a lock file, so only the directory itself may appear or disappear
+  child_may_appear = 4,  // The child may appear as a directory. If it already exists, it stays as it is.
+  child_may_change = 6,  // The child may change in any way.
+  // The child is a lock file, which listings do not show. So only the listed directory itself may appear or disappear.
+  child_is_unlisted = 8,
 };
 
 inline bool is_chain_marker(ObjectId object) {
@@ -36,17 +41,19 @@ inline bool is_chain_marker(ObjectId object) {
 
 class ListingHistory {
  public:
-  // By the object of the child's own listing. `child_may_change` takes precedence, and unlisted children are omitted.
+  // Maps each affected child to the way in which it may have changed. The key is the object of the child's own listing.
+  // If several items affect one child, `child_may_change` takes precedence. Lock files are omitted.
   using Children = std::unordered_map<ObjectId, ChainMarker>;
 
-  // Forgets everything. The history continues after `position`.
+  // Forgets everything, and starts a new history that is complete for the items after `position`.
   void restart(uint64_t epoch, uint64_t position, const std::vector<LogEntry>& open_intents);
-  // Call it for each item, in order. The marks of other nodes count too, because a stamp may reach those nodes.
+  // Call this for each item of the log, in order. Also pass the marks of other nodes, because a listing that this node
+  // accepts and gives a new stamp may later be read by those nodes.
   void add(const LogEntry& entry);
 
-  // The children of `listing` that the open intents and the items after `position` concern. Returns nullopt if any
-  // entry may have changed, or if the history does not reach back that far.
-  // `enclosing`: the subtrees at and above the directory.
+  // Returns the children of `listing` that may have been changed by an open intent or by an item after `position`.
+  // Returns nullopt if the change cannot be limited to certain children, or if the history does not reach back to
+  // `position`. `enclosing` lists the subtrees at and above the directory.
   std::optional<Children> changed_children(ObjectId listing, const std::vector<ObjectId>& enclosing, uint64_t epoch,
                                            uint64_t position) const;
 
@@ -59,10 +66,10 @@ class ListingHistory {
 
   mutable Mutex mutex_;
   uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t complete_after_ RAGFS_GUARDED_BY(mutex_) = UINT64_MAX;  // a position
+  uint64_t complete_after_ RAGFS_GUARDED_BY(mutex_) = UINT64_MAX;  // No item after this position is missing.
   std::deque<Item> items_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::pair<ObjectId, uint64_t>> index_ RAGFS_GUARDED_BY(mutex_);  // of items_: object, position
-  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;                             // in items_
+  std::set<std::pair<ObjectId, uint64_t>> index_ RAGFS_GUARDED_BY(mutex_);  // (object, position) for all of items_
+  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;                             // The number of objects in items_.
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_ RAGFS_GUARDED_BY(mutex_);  // by ID
 };
 

@@ -13,12 +13,14 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxRecentRings = 8;
-constexpr size_t kMaxDifferences = 64;  // further ones are left to the next check of their entries
-// Only a request to the log expires an intent, so blocking readers of a ring poll this often while one is open. No
-// lease depends on that: an overdue intent that is still open in the view only keeps its own paths from being served.
+// Further differences are not remembered. The next revalidation of their cache entries finds them again.
+constexpr size_t kMaxDifferences = 64;
+// While an intent is open in a ring, the readers that may block poll the ring at this interval, because a ring expires
+// an intent only during a request. Correctness does not depend on these polls: an overdue intent that stays open in the
+// view only prevents hits on its own paths.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 
-// The part of a lease that its holder may use if clock rates differ by up to 1 %.
+// Shortens a lease by 1 %, so that it ends in time even if the clock rates of two hosts differ by that much.
 constexpr int64_t usable_lease_ns(int64_t lease_ns) { return std::max<int64_t>(lease_ns - lease_ns / 100, 1); }
 
 }  // namespace
@@ -101,7 +103,8 @@ std::shared_ptr<LogSession> LogFollower::session() const {
 
 std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
   if (!grant.may_write) grant.log = nullptr;
-  // Destroyed after the mutex is released, because they close files.
+  // These two are declared before the lock, so that they are destroyed after the mutex is released. Their destructors
+  // close files.
   std::shared_ptr<LogSession> previous;
   std::shared_ptr<InvalidationLog> oldest_ring;
   const MutexLock lock(mutex_);
@@ -116,7 +119,8 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
     problems_.grant_startup = grant.startup;
   }
   previous = session_;
-  // A log that was reported lost can be granted again, if that reply came from another server.
+  // If the log was reported lost, start a new session even if the same log is granted again. That can happen if the
+  // report came from another Redis server.
   if (previous != nullptr && !log_is_lost_ && previous->grant.epoch == grant.epoch &&
       previous->grant.log == grant.log && previous->grant.lock_log == grant.lock_log &&
       previous->grant.may_write == grant.may_write) {
@@ -133,7 +137,7 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
 }
 
 void LogFollower::start_session(LogGrant grant) {
-  current_until_ns_ = INT64_MIN;  // before the view changes
+  current_until_ns_ = INT64_MIN;  // Stop all hits before the view changes.
   if (session_ != nullptr && session_->grant.epoch != grant.epoch) {
     ++reported_.epoch_changes;
     epoch_is_new_until_ns_ = clock_.monotonic_ns() + kIntentTtlMs * kNsPerMs;
@@ -160,7 +164,7 @@ void LogFollower::note_source_failure(const Error& error) {
   const MutexLock lock(mutex_);
   ++reported_.record_reads;
   if (session_ != nullptr && session_->epoch_lease_until_ns > now_ns) return;
-  // The first error stays, so that retries with other messages are not reported as changes.
+  // Keep the first error, so that a retry that fails with another message is not reported as a change of the status.
   if (problems_.source.empty()) set_problem(problems_.source, "cannot read the epoch record: " + error.text());
   publish();
 }
@@ -188,7 +192,8 @@ bool LogFollower::may_have_missed_write(int64_t age_ns) const {
 // --- The log ---
 
 uint64_t LogFollower::next_id() {
-  // mix64() is a bijection, so an ID never repeats in this node. It is cheaper than a system call.
+  // mix64() is a bijection, so an ID never repeats in this node. Mixing a counter is cheaper than asking the kernel for
+  // a random number.
   const uint64_t id = mix64(id_sequence_++);
   return id != 0 ? id : mix64(id_sequence_++);
 }
@@ -196,7 +201,8 @@ uint64_t LogFollower::next_id() {
 Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                                        Deadline deadline) {
   RAGFS_DCHECK(session.grant.log != nullptr);
-  // A node that does not cache has no view. It always asks for a gap, whose reply is short.
+  // A node that does not cache never updates its view, so `after` is always 0 for it. The reply is then a gap, which is
+  // short because it has only the open intents.
   const Stamp applied = view_.now();
   const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;
   const int64_t sent_ns = clock_.monotonic_ns();
@@ -244,7 +250,9 @@ void LogFollower::abandon_open_intents() {
 
 void LogFollower::note_log_failure(const LogSession& session, const Error& error) {
   const bool is_lost = error.code == ErrorCode::not_found;
-  if (session.is_ring && !is_lost) return;  // another process holds the ring's lock, usually only for a moment
+  // A timeout of a ring is not a failure of the log. It means that another process holds the ring's lock, usually only
+  // for a moment.
+  if (session.is_ring && !is_lost) return;
   const MutexLock lock(mutex_);
   if (session_.get() != &session) return;
   log_is_lost_ = log_is_lost_ || is_lost;
@@ -278,7 +286,8 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
   if (session_.get() != &session) return;
   set_problem(problems_.presence, probe ? "" : probe.error().message);
   if (probe) {
-    // A foreign writer may have come and gone while there was no lease.
+    // If the previous lease has lapsed, raise the floor. A writer with another log may have changed files and exited in
+    // the meantime.
     if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) {
       request_floor(FloorCause::presence_lapsed);
     }
@@ -298,7 +307,8 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
   const int64_t now_ns = clock_.monotonic_ns();
   const MutexLock lock(mutex_);
   if (problems_.log.empty() || &problems_.first() != &problems_.log || floors_raised_ != floors_required_) return;
-  // Otherwise a writer with another log may be the cause.
+  // Remember the difference only if the epoch lease and the presence lease are valid, and the epoch is not new.
+  // Otherwise a RAGFS writer with another log may have caused the difference.
   const bool has_leases = now_ns < std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
   if (!has_leases || now_ns < epoch_is_new_until_ns_ || differences_.size() == kMaxDifferences) return;
   if (std::ranges::find(differences_, covering, &Difference::covering) != differences_.end()) return;
@@ -308,7 +318,9 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
 void LogFollower::judge_differences(int64_t sent_ns) {
   bool is_unexplained = false;
   std::erase_if(differences_, [&](const Difference& difference) {
-    if (difference.seen_ns > sent_ns) return false;  // the reply may lack the intent
+    // If the request was sent before the difference was seen, its reply may lack the intent that explains the
+    // difference. Keep the difference for a later reply.
+    if (difference.seen_ns > sent_ns) return false;
     const auto is_unchanged = [&](ObjectId object) { return view_.check(object, difference.stamp) == Validity::valid; };
     is_unexplained = is_unexplained || std::ranges::all_of(difference.covering, is_unchanged);
     return true;
@@ -346,7 +358,8 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
   }
   if (!append_mark(session, std::move(objects), true, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
-  if (floor_cause_ != FloorCause::outside_change) count_floor_rise(floor_cause_);  // apply() counts those
+  // apply() has already counted a rise for an outside change, when it saw the mark.
+  if (floor_cause_ != FloorCause::outside_change) count_floor_rise(floor_cause_);
   floors_raised_ = std::max(floors_raised_, required);
   publish();
   return true;
@@ -355,7 +368,8 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
 void LogFollower::require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
   if (!options_.caches || objects.empty()) return;
   const std::shared_ptr<LogSession> used = session();
-  // While hits are revalidated anyway, one later mark can replace many, and nothing waits for a failing log.
+  // In these cases, request a new floor instead of appending a mark now. While every hit is revalidated anyway, one
+  // later mark for the floor replaces many single marks, and the caller need not wait for a failing log.
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
     return require_new_floor(FloorCause::mark_skipped);
   }
@@ -436,7 +450,8 @@ void LogFollower::report_change() {
     CoordinationStatus status;
     {
       const MutexLock lock(mutex_);
-      if (reporting_) return;  // that thread checks again after its call
+      // Another thread is inside on_change. That thread checks for further changes after its call returns.
+      if (reporting_) return;
       status_changed_ = false;
       status = current_status();
       if (status.mode == reported_.mode && status.reason == reported_.reason) return;

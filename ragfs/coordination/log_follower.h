@@ -1,7 +1,8 @@
 // LogFollower: a node's view of the current log, and the leases that say whether reads may rely on that view.
 //
-// Every request to the log passes through exchange(), which applies the reply and thereby renews the read lease. The
-// follower never decides when to renew a lease; LeaseRenewer does. Times named `_ns` are those of the options' clock.
+// Every request to the log passes through exchange(), which applies the reply to the view and thereby renews the read
+// lease. The follower never decides when to renew a lease; LeaseRenewer does. Times whose names end in `_ns` are on
+// CoordinatorOptions::clock.
 // Thread safety: all methods may be called concurrently. No mutex is held during a request.
 #pragma once
 
@@ -18,19 +19,23 @@
 
 namespace ragfs {
 
-// This node's use of one epoch. A running write keeps its session, and thereby its presence lock.
+// The state of this node's use of one epoch. A running write holds a reference to its session, so the session's
+// presence lock stays held until the write ends, even if the epoch changes.
 struct LogSession {
   explicit LogSession(LogGrant granted);
 
-  const LogGrant grant;  // the one that started the session; later grants only update epoch_lease_until_ns
+  // The grant that started the session. Later grants of the same log only update epoch_lease_until_ns.
+  const LogGrant grant;
   const bool is_ring;
   std::atomic<int64_t> epoch_lease_until_ns;
-  // The Deadline at which foreign nodes have stopped serving hits; -1 until the lock `writing` is taken.
-  // 0 if no foreign node was caching. Unlike the other times, it is on the clock of Deadline.
+  // The time from which this node may write, because the processes on this host that use another log have stopped
+  // serving hits. It is -1 until the presence lock `writing` is taken, and 0 if no such process was caching. Unlike the
+  // other times, it is on the clock of Deadline.
   std::atomic<int64_t> writable_at_ns{-1};
 };
 
-// Whether a request may have failed only because its caller's deadline has passed or its caller was interrupted.
+// True if the caller's deadline has passed or the caller was interrupted. A failed request then does not show that the
+// log or the backend is faulty.
 bool caller_gave_up(Deadline deadline);
 
 class LogFollower {
@@ -43,58 +48,65 @@ class LogFollower {
   // --- Reads ---
 
   const LogView& view() const { return view_; }
-  // Whether all leases cover the present. The view may move to another epoch afterwards. That is safe, because its new
-  // floor then rejects every entry whose fill began before this call.
+  // Whether all leases are valid now, so that a read may rely on view(). The view may change to another epoch right
+  // after this call. That is safe, because the view then gets a new floor, which rejects every cache entry whose fill
+  // began before this call.
   bool is_current() const noexcept {
     if (!was_read_.load(std::memory_order_relaxed)) was_read_.store(true, std::memory_order_relaxed);
     return is_before(current_until_ns_) && is_at_head();
   }
-  // Whether is_current() lacks only a poll of a ring, and one short enough for an event loop.
+  // True if the log is a ring, all leases are valid, and the view is only slightly behind the ring's head. One poll
+  // then makes is_current() true, and that poll is short enough to run on an event loop.
   bool is_just_behind_ring() const noexcept;
-  // Whether it is time for a poll that would expire an overdue intent.
+  // Whether a reader should poll the ring although the view is current. A ring expires overdue intents only during a
+  // request, so readers poll it regularly while an intent is open.
   bool needs_expiry_poll() const noexcept { return !is_before(expiry_poll_ns_); }
-  // Whether all leases cover a read that started at `start_ns`.
+  // Whether all leases are valid for a read that started at `start_ns`.
   bool covers(int64_t start_ns) const;
-  // Whether such a read needs no poll.
+  // Whether the view is recent enough for a read that started at `start_ns`, so that the read needs no poll.
   bool is_synchronized(int64_t start_ns) const;
-  // Whether the mode is `revalidate`. Readers then leave all retries to the background thread.
+  // Whether the mode is `revalidate`. Readers then do not try to renew the leases; only the background thread retries.
   bool is_blocked() const { return blocked_.load(); }
   // Whether is_current() has been called since the last call of this method.
   bool take_was_read() { return was_read_.exchange(false, std::memory_order_relaxed); }
 
   // --- The epoch lease ---
 
-  // nullptr before the first grant.
+  // Returns the current session, or nullptr before the first grant.
   std::shared_ptr<LogSession> session() const;
-  // Renews the current session, or starts a new one with an empty view.
+  // If `grant` continues the current session, extends that session's epoch lease. Otherwise starts a new session with
+  // an empty view. Returns the session that is now current.
   std::shared_ptr<LogSession> adopt(LogGrant grant);
   void note_source_failure(const Error& error);
-  // The current epoch if its log is lost for good, and otherwise 0.
+  // Returns the current epoch if its log is permanently lost, and otherwise 0.
   uint64_t lost_epoch() const;
-  // Whether the source or the log has failed, so that the record may have changed or may be readable again.
+  // Whether the epoch record should be read again soon. That is the case if the last read of it has failed, or if the
+  // log has failed, because another node may then have named a new log in the record.
   bool needs_epoch_record() const;
   // Whether mutations that were announced in the previous epoch may still be running.
   bool is_epoch_new() const;
-  // As the method of Coordinator.
+  // See Coordinator::may_have_missed_write().
   bool may_have_missed_write(int64_t age_ns) const;
 
   // --- The log ---
 
   // Returns a new ID for an entry.
   uint64_t next_id();
-  // Appends `entry` unless it is nullptr, and applies the reply if `session` is still current. The session must have a
-  // log. Waits at most `ring_timeout_ms` for a ring, and kRequestTimeoutMs for Redis. Errors: the log's.
+  // Sends a request to the log of `session`, which must have a log. The request appends `entry` unless it is nullptr.
+  // The reply is applied to the view if `session` is still the current session. Waits at most `ring_timeout_ms` for a
+  // ring, and kRequestTimeoutMs for Redis.
+  // Errors: those of InvalidationLog::exchange().
   Result<LogReply> exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                             Deadline deadline);
   // An exchange() that appends nothing.
   Result<LogReply> poll(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
     return exchange(session, nullptr, ring_timeout_ms, deadline);
   }
-  // As the methods of LogView.
+  // These two call the LogView methods of the same names under the mutex.
   void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_overlap_check(uint64_t intent_id);
-  // Calls `visit(id, objects)`, which must not block, for each open intent in the view. Returns false instead if
-  // `session` is no longer current.
+  // Calls `visit(id, objects)` for each open intent in the view, and returns true. `visit` must not block. If `session`
+  // is no longer the current session, returns false without a call.
   template <typename Visit>
   bool visit_open_intents(const LogSession& session, const Visit& visit) const {
     const MutexLock lock(mutex_);
@@ -111,25 +123,25 @@ class LogFollower {
   bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
   void renew_presence_lease(const LogSession& session);
-  // No read is covered until raise_floor() has been called afterwards.
-  // For `outside_change`, that raises the floors of all nodes.
+  // Stops all hits until a later call of raise_floor() has succeeded. If `cause` is `outside_change`, that call raises
+  // the floors of all nodes, and not only this node's.
   void require_new_floor(FloorCause cause);
   bool needs_new_floor() const;
-  // As the method of Coordinator.
+  // See Coordinator::defer_outside_change().
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
   void require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
   void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
-  // Clears the reason if that time has passed.
+  // Clears the reason that set_unwatched() has set, if its time `until` has passed.
   void expire_unwatched();
 
   // --- Status ---
 
   CoordinationStatus status() const;
-  // Calls the options' on_change if the mode or the reason has changed; those calls never overlap.
-  // Also calls on_floor_rise.
+  // Calls CoordinatorOptions::on_change if the mode or the reason has changed. Two calls of on_change never overlap.
+  // Also calls on_floor_rise for each rise of the floor that has not been reported yet.
   void report_change();
   void abandon_in_child() noexcept;
 
@@ -137,8 +149,8 @@ class LogFollower {
   // Why every hit is revalidated. An empty string means that the cause does not apply.
   struct Problems {
     std::string unwatched;
-    std::string source;  // the epoch lease has lapsed and cannot be renewed
-    std::string grant;   // the epoch has no log that this node can use
+    std::string source;  // The epoch lease has lapsed and cannot be renewed.
+    std::string grant;   // The epoch has no log that this node can use.
     std::string log;
     std::string presence;
     StartupPhase unwatched_startup = StartupPhase::none;
@@ -147,7 +159,8 @@ class LogFollower {
     StartupPhase startup_of_first() const;
   };
 
-  // See defer_outside_change().
+  // A difference between a cache entry and the backend that was found while the log was unreachable. See
+  // Coordinator::defer_outside_change().
   struct Difference {
     std::vector<ObjectId> covering;
     Stamp stamp;
@@ -165,10 +178,12 @@ class LogFollower {
   }
   void start_session(LogGrant grant) RAGFS_REQUIRES(mutex_);
   void apply(const LogReply& reply) RAGFS_REQUIRES(mutex_);
-  // Call before the view loses track of its open intents.
+  // Records the view's open intents as writes with an unknown outcome. Call this before a gap or a new session replaces
+  // them, because this node may then never see how they ended.
   void abandon_open_intents() RAGFS_REQUIRES(mutex_);
   void request_floor(FloorCause cause) RAGFS_REQUIRES(mutex_);
-  // The view must include the reply to a request that was sent at `sent_ns`.
+  // Decides for each of differences_ whether a mutation in the log explains it, and requests a new floor for all nodes
+  // if one is unexplained. The view must include the reply to a request that was sent at `sent_ns`.
   void judge_differences(int64_t sent_ns) RAGFS_REQUIRES(mutex_);
   void count_floor_rise(FloorCause cause) RAGFS_REQUIRES(mutex_);
   void report_floor_rises();
@@ -181,7 +196,8 @@ class LogFollower {
   bool has_read_lease(int64_t start_ns) const RAGFS_REQUIRES(mutex_);
   CoordinationStatus current_status() const RAGFS_REQUIRES(mutex_);
   void set_problem(std::string& problem, std::string text) RAGFS_REQUIRES(mutex_);
-  // Updates the atomics that readers use. Must follow every change of a lease or a problem.
+  // Updates the atomics that readers check without the mutex. Must be called after every change of a lease or of
+  // problems_.
   void publish() RAGFS_REQUIRES(mutex_);
 
   const CoordinatorOptions& options_;
@@ -191,7 +207,7 @@ class LogFollower {
   std::atomic<const std::atomic<uint64_t>*> shared_head_{nullptr};
   mutable std::atomic<bool> was_read_{false};
   std::atomic<bool> blocked_{true};
-  LogView view_;  // changed under mutex_
+  LogView view_;  // Changed only under mutex_.
   std::atomic<uint64_t> id_sequence_;
   std::atomic<bool> status_changed_{false};
   std::atomic<bool> floor_has_risen_{false};
@@ -205,14 +221,17 @@ class LogFollower {
   std::shared_ptr<LogSession> session_ RAGFS_GUARDED_BY(mutex_);
   // Recent rings stay mapped, because a thread in is_current() may still hold the address of their head.
   std::deque<std::shared_ptr<InvalidationLog>> recent_rings_ RAGFS_GUARDED_BY(mutex_);
-  int64_t synchronized_at_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;  // when the last answered request was sent
+  // The time at which the latest request that the log has answered was sent. The read lease counts from this time.
+  int64_t synchronized_at_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   int64_t presence_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
-  // These count the requests for a new floor, and those that are satisfied. No read is covered while they differ.
-  // A mark satisfies only the requests for a new floor that were made before it was sent.
+  // floors_required_ counts the requests for a new floor, and floors_raised_ counts the requests that are satisfied. No
+  // hit is served while the two differ. A mark satisfies only the requests that were made before the mark was sent.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;         // floors_required_ after the last such cause
-  FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;  // of the first request that is not satisfied
+  // The value of floors_required_ after the last request with the cause `outside_change`.
+  uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;
+  // The cause of the oldest request for a new floor that is not satisfied yet.
+  FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;
   FloorRises unreported_rises_ RAGFS_GUARDED_BY(mutex_) = {};
   std::vector<Difference> differences_ RAGFS_GUARDED_BY(mutex_);
   int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
@@ -220,7 +239,8 @@ class LogFollower {
   int64_t foreign_user_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
-  CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);  // the last reported mode and reason; the current counters
+  // Holds the mode and the reason that on_change received last. Its counters, however, are always up to date.
+  CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);
   bool reporting_ RAGFS_GUARDED_BY(mutex_) = false;
 };
 

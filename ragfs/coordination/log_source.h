@@ -13,7 +13,8 @@
 
 namespace ragfs {
 
-// Which log a node uses: the ring of its host, the log in Redis, or none. Without a log, it revalidates every hit.
+// Which log a node uses: the ring in the shared memory of its host, the log in Redis, or none. A node without a log
+// revalidates every hit.
 enum class CoordinationMode : uint8_t { host, redis, revalidate };
 
 // The presence locks of one node for one log. They detect processes on this host that use another log for the same
@@ -21,32 +22,43 @@ enum class CoordinationMode : uint8_t { host, redis, revalidate };
 class Presence {
  public:
   virtual ~Presence() = default;
-  // Takes the lock `caching` if necessary, then probes.
-  // Errors: lock_conflict (a foreign writer), not_supported (others might not see the locks), system errors.
+  // Takes the lock `caching` if it is not held yet, and then looks for a foreign process that holds the lock `writing`.
+  // Errors: lock_conflict (there is such a process), not_supported (other processes might not see our locks), system
+  // errors.
   virtual Result<void> probe_for_writers() = 0;
   enum class ForeignReaders : uint8_t { none, found };
-  // Takes the lock `writing`, then probes for foreign nodes that are caching. Errors: transient system errors.
+  // Takes the lock `writing`, and then looks for a foreign process that holds the lock `caching`. Errors: transient
+  // system errors.
   virtual Result<ForeignReaders> announce_writer() = 0;
 };
 
-// Permission to use a log. Grants of one epoch have the same `log` and `presence` objects, unless they are nullptr.
+// Permission to use a log for a limited time. All grants of one epoch point to the same `log` and `presence` objects,
+// unless those pointers are nullptr.
 struct LogGrant {
-  uint64_t epoch = 0;  // changes with `log`, and with the record's epoch; not 0
+  // Changes whenever `log` or the epoch in the epoch record changes. Never 0.
+  uint64_t epoch = 0;
   CoordinationMode mode = CoordinationMode::revalidate;
   std::shared_ptr<InvalidationLog> log;  // nullptr in the mode `revalidate`
   std::shared_ptr<Presence> presence;    // nullptr if no other process can reach the tree
-  bool may_write = true;                 // false if the epoch is pending, or names a log that this node cannot use
-  int64_t read_lease_ns = 0;             // in full; the Coordinator allows for clock drift
-  // The end of the epoch lease on boot_clock(), already shortened for clock drift. If the record is missing, the time
-  // just before the request. INT64_MAX if the backend has no record.
+  // False if the epoch record is pending, or names a log that this node cannot use.
+  bool may_write = true;
+  // The full length of the read lease. The Coordinator shortens it to allow for clock drift.
+  int64_t read_lease_ns = 0;
+  // The end of the epoch lease on boot_clock(), already shortened to allow for clock drift. A missing epoch record
+  // grants no lease, so the value is then the time just before the read request. It is INT64_MAX for the kinds of
+  // backend that never have an epoch record.
   int64_t valid_until_ns = INT64_MAX;
-  std::string reason;                         // for the mode `revalidate`: the cause and the remedy
-  StartupPhase startup = StartupPhase::none;  // if it is the cause
-  // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
+  std::string reason;                         // For the mode `revalidate`: the cause and the remedy.
+  StartupPhase startup = StartupPhase::none;  // Set if a normal start is the cause of that mode.
+  // Used only if `log` is nullptr. Writers then take their IntentLocks in this log, but readers must not rely on it.
+  // May be nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
-  bool renews_soon = false;  // the nodes are choosing a log, so even an idle one reads the record twice a second
-  bool has_unannounced_writes = false;        // some RAGFS processes are known to write this tree without its log
-  int64_t foreign_user_until_ns = INT64_MIN;  // on boot_clock(); see CoordinationStatus::has_foreign_user
+  // True while the nodes are choosing a log. Even an idle node then reads the epoch record twice a second.
+  bool renews_soon = false;
+  // True if some RAGFS processes are known to write this tree without appending to its log.
+  bool has_unannounced_writes = false;
+  // CoordinationStatus::has_foreign_user is true until this time on boot_clock().
+  int64_t foreign_user_until_ns = INT64_MIN;
 };
 
 // Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.
@@ -55,11 +67,13 @@ enum class LogNeed : uint8_t { read, background, write };
 class LogSource {
  public:
   virtual ~LogSource() = default;
-  // Reads the epoch record, if there is one, and may change it if this node cannot work with it.
-  // `failed` is the epoch whose log has just failed, or 0. With LogNeed::write, waits for a grant with `may_write`.
-  // Errors: timeout, unavailable, the backend's.
+  // Returns a grant. Reads the epoch record, if the backend has one, and may change the record if this node cannot use
+  // the log that it names. `failed` is the epoch whose log has just failed, or 0. With LogNeed::write, the call waits
+  // until it can return a grant with `may_write`.
+  // Errors: timeout, unavailable, and those of the backend.
   virtual Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) = 0;
-  // Reports a write. Returns true if it must call acquire() even if it has a lease. May be called from any thread.
+  // Tells the source that this node is writing. Returns true if the writer must call acquire() even if it has an epoch
+  // lease. Unlike acquire(), this may be called from any thread at any time.
   virtual bool note_write() { return false; }
 };
 

@@ -1,10 +1,14 @@
-// The records form a set-associative table. A record is one word: the position in bits 16 to 63, the mark flag in
-// bit 15, and a part of the object's hash in bits 0 to 14. Objects of one set with equal tags share a record, whose
-// position only increases. A full set evicts its oldest record. The set's first word, its header, has the highest
-// evicted position, which bounds all objects without a record. Its open flag applies to all objects of the set.
+// The records form a set-associative table, like a processor's cache. An object's hash selects a set of 16 words: one
+// header and 15 records.
+// - A record has the log position in bits 16 to 63, the mark flag in bit 15, and a tag in bits 0 to 14. The tag is a
+//   part of the object's hash. Objects with the same set and tag share a record, whose position only increases.
+// - A full set evicts its oldest record, and stores that record's position in the header. The header is therefore an
+//   upper bound for the last change of every object of the set that has no record.
+// - The header also has the open flag, which is set while an open intent names any object of the set. All objects of
+//   the set then count as having an open intent.
 //
-// Only one thread stores at a time. It changes the records, then the summaries, and then the position, each with
-// release order. A thread that has seen a position therefore sees the effects of all entries up to it.
+// Only one thread writes at a time. It changes the records, then the summaries, and then the view's position, each with
+// release order. A thread that has seen a position therefore sees the effects of all log entries up to that position.
 #include "ragfs/coordination/log_view.h"
 
 #include <sys/mman.h>
@@ -26,7 +30,8 @@ constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
 constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
 constexpr int kRecordPositionShift = 16;
 constexpr uint64_t kSetOpenFlag = 1;
-constexpr uint64_t kMarkFlag = uint64_t{1} << 15;  // the last change was a mark
+// Set if the record was last raised by a mark. Older cache entries then need a revalidation instead of being misses.
+constexpr uint64_t kMarkFlag = uint64_t{1} << 15;
 constexpr uint64_t kRecordTagMask = kMarkFlag - 1;
 constexpr size_t kSubtreeKind = 1;
 
@@ -34,7 +39,8 @@ size_t object_kind(ObjectId object) { return object & 1; }
 uint64_t record_tag(ObjectId object) { return object >> 49; }
 uint64_t position_in(uint64_t word) { return word >> kRecordPositionShift; }
 
-// A set is stored in four distant parts, so that the pages of the later parts stay untouched while sets are small.
+// Each set is split into four parts, which lie in different quarters of the table. While the sets have few records, the
+// pages of the later quarters are never written, and therefore use no memory.
 size_t word_index(ObjectId object, size_t word) {
   constexpr size_t kPartWords = 4;
   const size_t set = object_kind(object) * kSetsPerKind + object / 2 % kSetsPerKind;
@@ -63,7 +69,8 @@ Stamp LogView::now() const noexcept {
   return is_stable && stamp.position != 0 ? stamp : Stamp{};
 }
 
-// Avoids the table, whose words are rarely in the processor's cache.
+// The fast path of a lookup. It uses only the summary and not the table of records, whose words are rarely in the
+// processor's cache.
 bool LogView::is_unchanged_since(size_t kind, Stamp stamp) const noexcept {
   const uint64_t resets = resets_.load(std::memory_order_acquire);
   const uint64_t from = unchanged_from_[kind].load(std::memory_order_acquire);
@@ -78,14 +85,16 @@ uint64_t LogView::find_record(ObjectId object) const noexcept {
     const uint64_t record = records_[word_index(object, word)].load(std::memory_order_acquire);
     if (record == 0 || (record & kRecordTagMask) == record_tag(object)) return record;
   }
-  // The header is read last, because an eviction raises it before it replaces the record.
+  // The object has no record, so return the header as an upper bound. Read the header only now: an eviction raises the
+  // header before it replaces the record, so the header covers even a record that was evicted during the loop.
   return records_[header_index(object)].load(std::memory_order_acquire) | kMarkFlag;
 }
 
 Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
   if (is_unchanged_since(object_kind(object), stamp)) return Validity::valid;
   const uint64_t resets = resets_.load(std::memory_order_acquire);
-  // The open flag comes first, because it is cleared only after the record or the floor has been raised.
+  // Read the open flag before the record and the floor. The flag is cleared only after one of them has been raised, so
+  // a reader that finds the flag cleared also sees the raised value.
   const bool is_open = (records_[header_index(object)].load(std::memory_order_acquire) & kSetOpenFlag) != 0;
   const uint64_t record = find_record(object);
   const uint64_t floor = floor_.load(std::memory_order_acquire);
@@ -108,7 +117,8 @@ bool LogView::shows_no_change(ObjectId object, Stamp stamp) const noexcept {
 void LogView::reset(uint64_t epoch) {
   ++resets_;
   if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
-    for (size_t index = 0; index < kRecordCount; ++index) records_[index] = 0;  // the pages are locked in memory
+    // madvise() fails if the pages are locked in memory, so clear the table word by word.
+    for (size_t index = 0; index < kRecordCount; ++index) records_[index] = 0;
   }
   if (position() != 0) {
     for (LastChanges& changes : last_changes_) changes.previous = changes.latest = 0;
@@ -174,7 +184,8 @@ void LogView::apply_gap(const LogReply& reply) {
   }
   for (OverlapCheck& overlap : overlap_checks_) overlap.found = true;
   if (!rule_enabled(Rule::kGapLearnsIntents)) return;
-  // An intent that stays open must keep its flags throughout.
+  // Open the new intents before closing the previous ones. The open flags of an intent that is in both groups then stay
+  // set at all times, which concurrent readers rely on.
   const auto previous = std::exchange(open_intents_, {});
   for (const LogEntry& intent : reply.entries) open_intent(intent);
   for (const auto& [id, objects] : previous) close_objects(objects);

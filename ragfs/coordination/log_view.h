@@ -1,10 +1,13 @@
 // LogView: one node's knowledge of an invalidation log, against which it validates cache entries.
 //
-// It holds a record per object with the position of its last commit, the open intents, and a floor: the position before
-// which the node may have missed changes. The table of records has a fixed size. After about a million objects have
-// changed, it evicts the oldest records, and entries from before those need a revalidation.
-// Thread safety: the noexcept methods take no lock and may be called from any thread. The caller
-// serializes all other methods.
+// The view holds three things:
+// - For each changed object, a "record" with the log position of the object's last commit.
+// - The open intents, which are the mutations that have begun but not ended.
+// - The "floor", which is the position before which the node may have missed changes.
+// The table of records has a fixed size. After about a million objects have changed, it evicts the oldest records.
+// Cache entries that are older than an evicted record may then need a revalidation.
+// Thread safety: the noexcept methods take no lock and may be called from any thread. The caller serializes all other
+// methods.
 #pragma once
 
 #include <array>
@@ -20,9 +23,9 @@
 
 namespace ragfs {
 
-// The content of an entry with this stamp includes every commit up to `position`.
+// Says how recent a cache entry is: its content includes every commit up to `position` in the log of `epoch`.
 struct Stamp {
-  uint64_t epoch = 0;  // 0 = no log; never valid
+  uint64_t epoch = 0;  // 0 means that there was no log. Such a stamp is never valid.
   uint64_t position = 0;
   bool operator==(const Stamp&) const = default;
 };
@@ -34,55 +37,66 @@ class LogView {
   LogView(const LogView&) = delete;
   LogView& operator=(const LogView&) = delete;
 
-  // The stamp for a fill that starts now. It is published after the records up to its position.
+  // Returns the stamp for a fill that starts now. When a thread sees this stamp, the records already reflect all log
+  // entries up to its position.
   Stamp now() const noexcept;
-  // Checks the epoch, the floor and the record of one object. Returns `unconfirmed` if it races with reset().
+  // Decides whether a cache entry with `stamp` is still valid as far as `object` is concerned. Checks the open intents,
+  // the epoch, the object's record and the floor. Returns `unconfirmed` if reset() runs at the same time.
   Validity check(ObjectId object, Stamp stamp) const noexcept;
-  // False if check() would return `valid` for every subtree. It lets a hit skip the ancestors of its path.
+  // If this returns false, check() would return `valid` for every subtree, so a hit need not check the ancestors of its
+  // path.
   bool subtrees_changed_since(Stamp stamp) const noexcept;
-  // The position of the last applied entry, or 0 after reset().
+  // The position of the last log entry that was applied, or 0 after reset().
   uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
-  // False if at most one entry after `position` has changed the record of `object`. A collision may also yield true.
-  // The caller checks the epoch and the floor afterwards.
+  // Returns true if two or more log entries after `position` have changed the record of `object`. Objects share slots,
+  // so the result can also be true because of other objects; only false is certain. This method ignores the epoch and
+  // the floor, so the caller must check them afterwards.
   bool changed_twice_since(ObjectId object, uint64_t position) const noexcept {
     return last_changes_[object / 2 % kLastChanges].previous.load(std::memory_order_acquire) > position;
   }
-  // The position of the last gap, or of the last mark of another node. Some node may doubt the entries below it,
-  // although check() accepts them here.
+  // The position of the last gap in the view, or of the last mark that another node has appended, whichever is later.
+  // Another node may have to revalidate the cache entries with a lower stamp, even if check() accepts them in this
+  // node.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
-  // True if the view has applied every entry after `stamp`, and none has changed the record of `object`. It ignores the
-  // floor and open intents, so it must not be used to serve an entry.
+  // True if the view has applied every log entry after `stamp`, and none of them has changed the record of `object`.
+  // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
+  // entry.
   bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
-  // Includes all entries up to now().
+  // The history includes all log entries up to the position of now().
   const ListingHistory& listing_history() const noexcept { return listing_history_; }
   bool has_open_intents() const { return !open_intents_.empty(); }
   const std::unordered_map<uint64_t, std::vector<ObjectId>>& open_intents() const { return open_intents_; }  // by ID
 
-  // Forgets everything. Nothing is valid before the next apply().
+  // Forgets everything. check() accepts no stamp until the next apply().
   void reset(uint64_t epoch);
-  // Skips entries that are already applied, and replies whose head is not newer. A gap raises the floor before it
-  // replaces the open intents. The marks of other nodes affect check() only if they report an outside change.
+  // Applies a reply of the log. Skips the entries that are already applied, and the whole reply if its head is not
+  // newer than the view. If the reply is a gap, the floor is raised first, and the open intents are replaced
+  // afterwards. A mark of another node affects check() only if it reports an outside change.
   void apply(const LogReply& reply);
-  // Until forget_mark(), the mark `id` is this node's own. Older stamps of its objects then need revalidation, or all
-  // older stamps if it `raises_floor`. That takes effect before now() shows the mark, in whichever reply it arrives.
+  // Declares that this node is about to append the mark `id`. Call forget_mark() after the append. When apply() finds
+  // the mark, the older cache entries of the mark's objects need revalidation; with `raises_floor`, all older entries
+  // do. The mark is declared in advance because it may arrive in the reply to another thread's request, and it must
+  // take effect before now() returns its position.
   void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
   void forget_mark(uint64_t id) { own_marks_.erase(id); }
 
-  // An overlap check tells a writer whether it may cache what it wrote. end_overlap_check() returns false after a gap,
-  // a reset, or a commit, expiry or mark that names an object in `covering`. The commit of `intent_id` does not count,
-  // nor do the entries before that intent.
+  // An overlap check tells a writer whether it may cache what it wrote, which is unsafe if another change overlapped
+  // the write. end_overlap_check() returns true if there was no overlap. It returns false after a gap, a reset(), or a
+  // commit, expiry or mark that names an object in `covering`. The writer's own commit (that of `intent_id`) is
+  // ignored, and so are the log entries before the writer's intent.
   void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_overlap_check(uint64_t intent_id);
 
  private:
-  static constexpr uint64_t kNoPosition = UINT64_MAX;  // above every stamp
+  static constexpr uint64_t kNoPosition = UINT64_MAX;  // Greater than the position of every stamp.
 
-  // A bound for all records of one kind of object: files and listings, or subtrees.
+  // Summarizes all objects of one kind, so that most lookups need not read the table of records. The two kinds are
+  // files and listings, and subtrees.
   struct Summary {
     uint64_t highest_record = 0;
     size_t open_objects = 0;
   };
-  // The positions of the last two entries that changed one of the objects which share this slot.
+  // Several objects share one LastChanges. It holds the positions of the last two log entries that changed any of them.
   struct LastChanges {
     uint64_t latest = 0;
     std::atomic<uint64_t> previous{0};
@@ -98,9 +112,10 @@ class LogView {
   void apply_entry(const LogEntry& entry);
   void apply_mark(const LogEntry& mark);
   void apply_gap(const LogReply& reply);
-  // Returns the object's record, or an upper bound if that may have been evicted, or 0.
+  // Returns the object's record, or 0 if the object has not changed. If the record may have been evicted, returns a
+  // record whose position is an upper bound for the evicted one.
   uint64_t find_record(ObjectId object) const noexcept;
-  // Returns the word for the object's next record.
+  // Returns the word of the table in which to store the object's record. Evicts another record if there is no room.
   std::atomic<uint64_t>& claim_record(ObjectId object);
   void raise_record(ObjectId object, uint64_t position, uint64_t flags);
   void open_intent(const LogEntry& intent);
@@ -108,23 +123,28 @@ class LogView {
   void note_overlaps(const LogEntry& entry);
   void publish_summaries();
 
-  // Read by lookups.
+  // Lookups read the members of this group without a lock.
   std::atomic<uint64_t>* const records_;
-  std::atomic<uint64_t> resets_{0};  // a sequence lock: odd during reset()
+  std::atomic<uint64_t> resets_{0};  // A sequence lock: the value is odd during reset().
   std::atomic<uint64_t> epoch_{0};
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
-  std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};  // by kind: the lowest safe stamp
+  // For each kind of object, the lowest stamp position that is valid for all objects of that kind.
+  std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};
 
   std::atomic<uint64_t> last_gap_{kNoPosition};
   std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
   ListingHistory listing_history_;
-  std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
-  std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
-  std::unordered_map<uint64_t, bool> own_marks_;                      // by ID: whether it raises the floor
-  std::vector<OverlapCheck> overlap_checks_;                          // one for each running write
+  // By intent ID. The view has no timer for these intents; it waits for the log to expire them.
+  std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;
+  // For each set of records, the number of its objects in open intents. The key is the index of the set's header in
+  // records_.
+  std::unordered_map<size_t, uint32_t> open_counts_;
+  // The marks of expect_mark(), by ID. The value says whether the mark raises the floor.
+  std::unordered_map<uint64_t, bool> own_marks_;
+  std::vector<OverlapCheck> overlap_checks_;  // One for each running write.
 };
 
 }  // namespace ragfs

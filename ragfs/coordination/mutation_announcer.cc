@@ -28,13 +28,15 @@ bool sleep_before_deadline(Deadline until, Deadline deadline) {
   return true;
 }
 
-// Takes the lock `writing`, and waits until foreign nodes have lost their presence leases.
+// Takes the presence lock `writing`. If a process on this host caches the tree with another log, waits until that
+// process's presence lease has ended, because it would not see our intent.
 Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
   if (session.grant.presence == nullptr || session.writable_at_ns == 0) return {};
   if (session.writable_at_ns < 0) {
     RAGFS_ASSIGN_OR_RETURN(const Presence::ForeignReaders readers, session.grant.presence->announce_writer());
     const bool waits = readers == Presence::ForeignReaders::found && rule_enabled(Rule::kForeignWriterWaits);
-    int64_t unset = -1;  // the result of any probe suffices, so the first one counts
+    // Several threads may probe at the same time. Each of their results is valid, so keep the first result.
+    int64_t unset = -1;
     session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
   }
   if (sleep_before_deadline(Deadline::at_ns(session.writable_at_ns), deadline)) return {};
@@ -46,7 +48,8 @@ Deadline after_read_lease(const LogSession& session) {
 }
 
 std::unexpected<Error> not_announced(const Error& cause) {
-  // The caller must not mistake a lost log or a missing bucket for a missing path.
+  // Do not pass on an error such as not_found. Here it means a lost log or a missing bucket, but the caller would take
+  // it for a missing path.
   const ErrorCode code = is_absence(cause.code) ? ErrorCode::unavailable : cause.code;
   return fail(code, "nothing was changed, because other processes cannot be notified: " + cause.message,
               cause.sys_errno);
@@ -73,7 +76,8 @@ void MutationAnnouncer::add_objects(std::vector<ObjectId>& objects, std::span<co
 int64_t MutationAnnouncer::ms_since_first_seen(uint64_t intent_id) {
   const int64_t now_ns = boot_clock().monotonic_ns();
   const MutexLock lock(mutex_);
-  if (first_seen_ns_.size() == kMaxSeenIntents) first_seen_ns_.clear();  // can only prolong a wait
+  // Forgetting the times is safe: it can only make a mutation wait longer for another intent.
+  if (first_seen_ns_.size() == kMaxSeenIntents) first_seen_ns_.clear();
   return (now_ns - first_seen_ns_.try_emplace(intent_id, now_ns).first->second) / kNsPerMs;
 }
 
@@ -92,7 +96,8 @@ Result<std::unique_ptr<MutationAnnouncer::IntentState>> MutationAnnouncer::begin
 Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
   for (const LogSession* failed = nullptr;; failed = intent.session.get()) {
-    // Only commit() needs a lease. A recent epoch is enough here, which saves a request if the record is missing.
+    // Accept an epoch lease that has ended recently, because commit() checks the epoch again with a valid lease. This
+    // saves a request per write if the epoch record is missing, because a missing record grants no lease.
     const int64_t recently_ns = options_.clock->monotonic_ns() - kLeaseMs * kNsPerMs;
     auto session = epochs_.session_for_write(recently_ns, failed, deadline);
     if (!session) return not_announced(session.error());
@@ -111,7 +116,8 @@ Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline)
 
 Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline deadline) {
   intent.end_overlap_check();
-  // Each attempt has a new ID, because a delayed copy of an intent could reopen it after its expiry.
+  // Use a new ID for each attempt. With the same ID, a delayed request of an earlier attempt could open the intent
+  // again after it has expired.
   intent.entry.id = follower_.next_id();
   intent.sent_ns = boot_clock().monotonic_ns();
   intent.seen_by_all = Deadline::never();
@@ -136,7 +142,9 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
   std::shared_ptr<LogSession> session = intent.session;
   const Result<Appended> appended = commit_in_current_epoch(intent, session, may_land_for_ms, deadline);
   if (!appended) {
-    follower_.require_new_floor(FloorCause::append_failed);  // at least this node serves no older entry
+    // Other nodes cannot be told of the change. Raise our own floor, so that at least this node serves no older cache
+    // entry.
+    follower_.require_new_floor(FloorCause::append_failed);
     return with_effect(Effect::complete,
                        fail(ErrorCode::cache_not_updated,
                             "other processes may not see the change for a while: " + appended.error().message));
@@ -149,7 +157,8 @@ void MutationAnnouncer::add_discovered(IntentState& intent, std::span<const Obje
   for (const ObjectId object : discovered) {
     if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;
     intent.entry.objects.push_back(object);
-    intent.seen_by_all = Deadline::never();  // the intent did not name this object
+    // Readers did not learn of this object from the intent, so the wait for the read lease must count from the commit.
+    intent.seen_by_all = Deadline::never();
     limit_objects(intent.entry.objects);
   }
 }
@@ -170,7 +179,7 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::commit_in_current_epoch(I
     RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<LogSession> current,
                            log_failed ? recover_session(*session, deadline) : confirm_session(deadline));
     if (current != session) {
-      // The readers of the new session do not see a commit in the old one.
+      // The readers of the new session do not see a commit in the previous session's log, so commit again.
       session = std::move(current);
       continue;
     }
@@ -183,7 +192,8 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
                                                                      int64_t may_land_for_ms, Deadline deadline) {
   if (session.grant.log == nullptr) return Appended{};
   if (may_land_for_ms > 0 && rule_enabled(Rule::kLateCallIntent)) {
-    // This second intent is never committed, so the objects stay uncached until the call can no longer land.
+    // The backend call may still take effect. Append a second intent that is never committed, so that the objects stay
+    // uncached until that is no longer possible and the intent expires.
     LogEntry late{.kind = LogEntryKind::intent,
                   .id = follower_.next_id(),
                   .objects = intent.entry.objects,
@@ -197,7 +207,8 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   const bool was_open = is_same_epoch && reply.intent_was_open;
   const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
-  // Unless readers have been bypassing the objects since the intent, they must learn of the commit itself.
+  // If the intent named all objects and stayed open, readers that saw it have been bypassing the cache, so the wait
+  // counts from the intent. Otherwise readers must see the commit itself, so the wait starts again now.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
   return Appended{{{session.grant.epoch, reply.head}, may_store && may_land_for_ms <= 0},
                   waits_again ? after_read_lease(session) : intent.seen_by_all};

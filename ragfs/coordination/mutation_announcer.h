@@ -1,8 +1,9 @@
 // MutationAnnouncer: the writer's side of the protocol. It appends intents and commits, and waits for readers' leases.
 //
-// A write may be acknowledged once every node that can still serve hits has seen its intent or its commit. Readers of a
-// ring see an entry at once, and readers of Redis within one read lease. Readers in another epoch are excluded by the
-// epoch lease, and readers of another log on this host by the presence lock.
+// A write may report success once every node that can still serve hits has seen its intent or its commit. Readers of a
+// ring see a log entry at once, and readers of Redis see it within one read lease. Readers that use another log never
+// see the entry, so the writer waits until they can no longer serve hits. The epoch lease ensures this for readers in
+// another epoch, and the presence locks ensure it for readers on this host.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -17,17 +18,21 @@ namespace ragfs {
 
 struct Coordinator::Intent::State {
   ~State() { end_overlap_check(); }
-  // Returns whether the intent had an overlap check, which found nothing.
+  // Ends the overlap check (see LogView). Returns true if the intent had such a check, and no other change has
+  // overlapped the write.
   bool end_overlap_check();
 
-  std::shared_ptr<LogSession> session;  // in which the intent was appended
+  std::shared_ptr<LogSession> session;  // The session in which the intent was appended.
   LogEntry entry;
-  std::vector<ObjectId> covering;          // see Coordinator::begin()
-  bool is_lock = false;                    // it has an IntentLock, which uses the next two
-  LogReply reply;                          // to the intent, or to a later poll
-  int64_t sent_ns = 0;                     // of the intent, on boot_clock()
-  Deadline seen_by_all;                    // one read lease after the reply to the intent
-  LogFollower* overlap_checker = nullptr;  // nullptr if nothing is written through
+  std::vector<ObjectId> covering;  // see Coordinator::begin()
+  bool is_lock = false;            // True if it has an IntentLock, which uses `reply` and `sent_ns`.
+  LogReply reply;                  // The log's reply to the intent, or to a later poll.
+  int64_t sent_ns = 0;             // When the intent was sent, on boot_clock().
+  // One read lease after the reply to the intent. From then on, no reader can serve a hit without having seen the
+  // intent.
+  Deadline seen_by_all;
+  // The follower that runs the overlap check, or nullptr if the written content will not be cached.
+  LogFollower* overlap_checker = nullptr;
 };
 
 class MutationAnnouncer {
@@ -37,34 +42,40 @@ class MutationAnnouncer {
   // The arguments must outlive the announcer.
   MutationAnnouncer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
 
-  // As the methods of Coordinator.
+  // See Coordinator::begin() and Coordinator::commit().
   Result<std::unique_ptr<IntentState>> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,
                                              Deadline deadline);
   Result<Coordinator::Committed> commit(IntentState& intent, std::span<const ObjectId> discovered,
                                         int64_t may_land_for_ms, Deadline deadline);
+  // Appends a commit of `objects` that has no intent, and waits for one read lease. Errors are ignored.
   void invalidate(std::vector<ObjectId> objects, Deadline deadline);
 
   // --- For IntentLock ---
 
   LogFollower& follower() const { return follower_; }
-  // These append the intent with a new ID: in the current epoch, and in the intent's own. Errors: as begin().
+  // Both methods append the intent with a new ID. announce() first moves the intent to the current session, while
+  // append_intent() uses the session that the intent already has.
+  // Errors: as begin().
   Result<void> announce(IntentState& intent, Deadline deadline);
   Result<void> append_intent(IntentState& intent, Deadline deadline);
-  // Like EpochTracker::session_for_write() for the present, but retries until the deadline.
+  // Returns a session that permits writes and has an epoch lease now. Unlike EpochTracker::session_for_write(), it
+  // retries errors until the deadline.
   Result<std::shared_ptr<LogSession>> confirm_session(Deadline deadline) { return wait_for_session(nullptr, deadline); }
-  // Appends a few objects. If they do not fit, the root's subtree replaces the previous ones.
+  // Appends `added`, which must be short, to `objects`. If the result would exceed kMaxLogObjects, the previous
+  // contents of `objects` are first replaced by the object for the whole tree.
   void add_objects(std::vector<ObjectId>& objects, std::span<const ObjectId> added) const;
-  // The time since the first call for this intent.
+  // Returns the milliseconds since this method was first called with `intent_id`.
   int64_t ms_since_first_seen(uint64_t intent_id);
 
  private:
   struct Appended {
     Coordinator::Committed committed;
-    // commit() waits until then. Every reader has then seen the open intent or the commit, or has lost its lease.
+    // commit() waits until this time. By then, every reader has seen the open intent or the commit, or its read lease
+    // has ended.
     Deadline seen_by_all = Deadline::at_ns(0);
   };
 
-  // Replaces more than kMaxLogObjects objects by the root's subtree.
+  // If there are more than kMaxLogObjects objects, replaces them all by the object for the whole tree.
   void limit_objects(std::vector<ObjectId>& objects) const;
   void add_discovered(IntentState& intent, std::span<const ObjectId> discovered) const;
   // Like confirm_session(), after the log of `failed` has returned an error.
@@ -72,8 +83,8 @@ class MutationAnnouncer {
     return wait_for_session(&failed, deadline);
   }
   Result<std::shared_ptr<LogSession>> wait_for_session(const LogSession* failed, Deadline deadline);
-  // Appends the commit in `session`, then checks the epoch. If the session has changed, updates `session` and repeats
-  // the commit. Retries errors until the deadline.
+  // Appends the commit in `session`, and then checks that this session is still the current one. If it is not, updates
+  // `session` and appends the commit again. Retries errors until the deadline.
   Result<Appended> commit_in_current_epoch(IntentState& intent, std::shared_ptr<LogSession>& session,
                                            int64_t may_land_for_ms, Deadline deadline);
   Result<Appended> append_commit(IntentState& intent, const LogSession& session, int64_t may_land_for_ms,
@@ -83,7 +94,7 @@ class MutationAnnouncer {
   LogFollower& follower_;
   EpochTracker& epochs_;
   Mutex mutex_;
-  std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);  // by intent; bounded
+  std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);  // By intent ID. The size is limited.
 };
 
 }  // namespace ragfs

@@ -1,4 +1,5 @@
-// OutsideChangeHistory: tells a single outside change, such as a restore, from a program that keeps writing.
+// OutsideChangeHistory: distinguishes a single change by another program, such as a restore from a backup, from a
+// program that keeps writing.
 //
 // Thread safety: the caller serializes add(). The other methods take no lock, and may be called from any thread.
 #pragma once
@@ -16,23 +17,25 @@ class OutsideChangeHistory {
   // `clock` must outlive this object.
   explicit OutsideChangeHistory(const Clock& clock) : clock_(clock) {}
 
-  // Call for each report in the log.
+  // Call this for each mark in the log that reports an outside change.
   void add() {
     const int64_t now_ns = clock_.monotonic_ns();
     if (now_ns < last_change_ns_ + kSameChangeNs) return;
     if (now_ns < std::max(last_change_ns_, repeating_until_ns_.load()) + kRepeatingNs) prolong();
     last_change_ns_ = now_ns;
   }
-  // For a further change that is not reported in the log.
+  // Makes is_repeating() true for the next hour. Call this for a further change that is not reported in the log.
   void prolong() { repeating_until_ns_ = clock_.monotonic_ns() + kRepeatingNs; }
-  // True for an hour after a change that came within an hour of another one, or of the end of such a period.
+  // Whether another program seems to keep writing. A change makes this true for an hour if it comes within an hour of
+  // the previous change, or within an hour after is_repeating() was last true.
   bool is_repeating() const noexcept {
     const int64_t until_ns = repeating_until_ns_;
     return until_ns != INT64_MIN && clock_.monotonic_ns() < until_ns;
   }
 
  private:
-  static constexpr int64_t kSameChangeNs = 5 * kNsPerSec;  // concurrent checks may each report one change
+  // Reports within this time count as one change, because concurrent revalidations may each report the same change.
+  static constexpr int64_t kSameChangeNs = 5 * kNsPerSec;
   static constexpr int64_t kRepeatingNs = 3600 * kNsPerSec;
 
   const Clock& clock_;

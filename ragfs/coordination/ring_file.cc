@@ -23,13 +23,15 @@ constexpr int kMaxRingOpenAttempts = 8;
 // The contents of the file.
 struct RingLocator {
   int64_t segment = -1;
-  std::array<uint64_t, 2> id = {};  // the kernel reuses the numbers of segments
+  // The ring's random ID. It shows whether `segment` is still that ring, because the kernel reuses segment numbers.
+  std::array<uint64_t, 2> id = {};
 };
 static_assert(sizeof(RingLocator) == 24);
 
 std::string ring_prefix() { return fmt::format("ragfs-{}-", ::geteuid()); }
 
-// A segment is visible only in its IPC namespace, but containers may share the directory.
+// Returns the ID of this process's IPC namespace, which becomes a part of the file's name. Containers may share the
+// directory, but a segment is visible only in its own IPC namespace, so each namespace needs its own file.
 uint64_t ipc_namespace() {
   struct stat status = {};
   return ::stat("/proc/self/ns/ipc", &status) == 0 ? status.st_ino : 0;
@@ -40,7 +42,7 @@ bool path_names_file(const std::string& path, const struct stat& file) {
   return ::lstat(path.c_str(), &named) == 0 && named.st_dev == file.st_dev && named.st_ino == file.st_ino;
 }
 
-// Leaves both bytes locked if it removes the file.
+// Removes the file if no process holds a lock on its two lock bytes. In that case, `fd` holds both locks afterwards.
 void remove_ring_if_unused(const std::string& path, int fd) {
   struct stat status = {};
   if (set_byte_lock(fd, F_WRLCK, kRingLockByte, 2) == 0 && ::fstat(fd, &status) == 0 && path_names_file(path, status)) {
@@ -106,7 +108,8 @@ Result<std::unique_ptr<RingFile>> RingFile::open(const std::string& directory, u
   for (int attempt = 0; attempt < kMaxRingOpenAttempts; ++attempt) {
     std::unique_ptr<RingFile> file(new RingFile(path));
     const Result<Join> joined = file->join();
-    // Also after an error, because the unused files may have filled the directory.
+    // Clean up after creating a ring. Also clean up after an error, because unused files may have filled the file
+    // system.
     if (file->created_ || !joined) remove_unused_rings(directory);
     if (!joined && (attempt > 0 || joined.error().sys_errno != ENOSPC)) return std::unexpected(joined.error());
     if (joined == Join::joined) return file;
@@ -127,7 +130,9 @@ Result<RingFile::Join> RingFile::join() {
   if (!locked) return std::unexpected(locked.error());
   if (is_unlinked()) return Join::file_removed;
   if (!*locked || !attach()) {
-    // If the file has users, they keep their ring. Removing the file tells them to open the new one.
+    // The existing ring is unusable, or its lock is stuck. If other processes still use the file, they still have that
+    // ring mapped, so do not put a new ring into the same file. Remove the file instead. They notice the removal, and
+    // open the new file.
     if (!*locked || set_byte_lock(fd_.get(), F_WRLCK, kRingUserByte) != 0) {
       ::unlink(path_.c_str());
       return Join::file_removed;
@@ -166,7 +171,9 @@ Result<void> RingFile::create() {
   if (segment < 0) return std::unexpected(error_from_errno(errno, "creating a shared memory segment"));
   ring_ = attach_segment(segment);
   const int attach_errno = errno;
-  ::shmctl(segment, IPC_RMID, nullptr);  // Linux still lets other processes attach it
+  // Mark the segment for removal now, so that the kernel frees it with its last process. Linux still lets other
+  // processes attach it.
+  ::shmctl(segment, IPC_RMID, nullptr);
   if (ring_ == nullptr) return std::unexpected(error_from_errno(attach_errno, "attaching a shared memory segment"));
   ring_->id = {random_u64(), random_u64()};
   ring_->file = {opened_.st_dev, opened_.st_ino};
@@ -183,10 +190,12 @@ Result<void> RingFile::create() {
 RingFile::~RingFile() {
   const DeferFork defer_fork;
   if (fd_) {
-    // Of two users that leave together, the second must find the file unused.
+    // Release our own locks before testing whether the file is unused. If two processes close the file at the same
+    // time, each could otherwise see the other's lock, and neither would remove the file.
     set_byte_lock(fd_.get(), F_UNLCK, kRingLockByte, 2);
     remove_ring_if_unused(path_, fd_.get());
-    // Closing is not enough: a spawned child keeps a copy of the descriptor until it calls exec().
+    // Unlock explicitly. Closing would not release the locks while a spawned child still has a copy of the descriptor,
+    // which it keeps until it calls exec().
     set_byte_lock(fd_.get(), F_UNLCK, kRingLockByte, 2);
     fd_.close();
   }

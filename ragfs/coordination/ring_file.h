@@ -7,7 +7,8 @@
 // Two bytes of the file have OFD locks (open file description locks, see fcntl(2)), which end with their process:
 // - Byte 0 is the ring's mutex. Its write lock is held during Ring::exchange(), and while a process joins the ring.
 // - Byte 1 shows that the file is in use. Every open RingFile holds a read lock on it.
-// The last RingFile removes the file. A process that creates a ring also removes the files that killed processes left.
+// The last RingFile to close removes the file. A process that creates a ring also removes the files that killed
+// processes have left behind.
 // Thread safety: the caller serializes try_lock() and unlock(). The other methods may be called at any time.
 #pragma once
 
@@ -40,16 +41,19 @@ class LockBackoff {
 
 class RingFile {
  public:
-  // A process that holds the lock for longer is considered stopped, and its ring is replaced.
+  // A process that holds the ring's lock for longer than this is assumed to be stopped. The waiting process then
+  // replaces the ring.
   static constexpr int64_t kMaxLockWaitMs = 1'000;
 
-  // As open_ring() in ring_log.h. Also replaces a file that is corrupt or whose lock holder is stopped.
+  // Opens or creates the tree's ring; open_ring() in ring_log.h describes the arguments. Even without `replace`, the
+  // existing file is replaced if it is corrupt, or if a stopped process holds its lock.
   static Result<std::unique_ptr<RingFile>> open(const std::string& directory, uint64_t tree_hash, bool replace);
   ~RingFile();
 
   Ring& ring() const { return *ring_; }
   const std::string& path() const { return path_; }
-  // Locks byte 0. Returns false if another RingFile holds it. Errors: unavailable, such as in a child of fork().
+  // Tries to take the ring's mutex (byte 0). Returns false if another RingFile holds it.
+  // Errors: unavailable, for example in a child of fork().
   Result<bool> try_lock();
   void unlock();
   // True if the path no longer refers to this file.
@@ -58,9 +62,10 @@ class RingFile {
  private:
   explicit RingFile(std::string path) : path_(std::move(path)) {}
   enum class Join : uint8_t { joined, file_removed };
-  // Opens the file, then attaches its ring or creates one. After `file_removed`, the caller tries a new file.
+  // Opens the file, and then attaches the file's ring or creates a ring. If the result is `file_removed`, the caller
+  // must try again with a new RingFile.
   Result<Join> join();
-  // Maps the segment that the file names. Returns false if that is not an intact ring of this file.
+  // Maps the segment that the file names. Returns false unless the segment is an intact ring that belongs to this file.
   bool attach();
   // Creates a segment with an empty ring, and writes its number and ID to the file.
   Result<void> create();

@@ -28,7 +28,8 @@ class SharedRingLog final : public InvalidationLog {
     deadline = Deadline::earlier(deadline, Deadline::in_ms(RingFile::kMaxLockWaitMs));
     LockBackoff backoff;
     do {
-      // An OFD lock does not exclude the threads of this process. The mutex is not held while waiting.
+      // The mutex excludes the other threads of this process. The file lock does not, because they share one
+      // descriptor. The mutex is released before each wait.
       const ForkSafeLock lock(mutex_);
       RAGFS_ASSIGN_OR_RETURN(const bool locked, file_->try_lock());
       if (!locked) continue;
@@ -51,7 +52,8 @@ class SharedRingLog final : public InvalidationLog {
 class PrivateRingLog final : public InvalidationLog {
  public:
   explicit PrivateRingLog(const Clock& clock) : clock_(clock) {
-    // The allocator would touch every page to zero it.
+    // Use mmap(), whose pages are zero and use no memory until they are written. The allocator would touch every page
+    // to zero it.
     void* const memory = ::mmap(nullptr, sizeof(Ring), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) std::abort();  // out of memory
     ring_ = static_cast<Ring*>(memory);

@@ -1,7 +1,8 @@
 // Rule: the rules that keep cached reads from being stale.
 //
-// `rule_enabled(Rule::kStampCheck)` marks a check that a test can skip, to show that a stale read follows. Rules about
-// the order of steps have an enumerator but no such check; the patches in tests/mutants break them instead.
+// `rule_enabled(Rule::kStampCheck)` guards a check that a test can disable, to show that a stale read follows. A rule
+// about the order of steps has an enumerator but no such guard. To break such a rule, a test applies a patch from
+// tests/mutants.
 // tests/support/rules/rule_catalog.cc states each rule in one sentence.
 // Without RAGFS_TEST_HOOKS, rule_enabled() is the constant `true`.
 // Thread-safety: all functions may be called from any thread.
@@ -54,7 +55,8 @@ enum class Rule : uint8_t {
   kForeignWriterWaits,
   kLapseRaisesFloor,
   kFreshPosition,
-  // Plans, aliases, errors, versions and clocks. The model checker (tests/model) omits these rules.
+  // The remaining rules concern the objects that a mutation affects, links, errors, versions and clocks. The model
+  // checker (tests/model) omits these rules.
   kFailedMutationCommits,
   kLateCallIntent,
   kGrandparentListing,
@@ -86,7 +88,7 @@ inline std::atomic<uint64_t> rules_off{0};  // bit n: the n-th rule is disabled
 constexpr uint64_t bit_of(Rule rule) { return uint64_t{1} << static_cast<size_t>(rule); }
 }  // namespace rules_detail
 
-// One relaxed load. False only while a test holds a RuleSwitch for the rule.
+// Returns false only while a test holds a RuleSwitch for the rule. Costs one relaxed atomic load.
 inline bool rule_enabled(Rule rule) noexcept {
   return (rules_detail::rules_off.load(std::memory_order_relaxed) & rules_detail::bit_of(rule)) == 0;
 }

@@ -1,4 +1,5 @@
-// SerialGate: admits one thread at a time to a section that does I/O. Unlike a mutex, every wait has a deadline.
+// SerialGate: admits one thread at a time to a section of code that does I/O. Unlike with a mutex, every wait has a
+// deadline.
 //
 // Thread safety: run() may be called concurrently.
 #pragma once

@@ -8,8 +8,8 @@ namespace ragfs {
 
 enum class StartupPhase : uint8_t {
   none,
-  adding_watches,        // not all directories of a local tree are watched yet
-  awaiting_first_write,  // which creates the epoch record
+  adding_watches,        // Not all directories of a local tree are watched yet.
+  awaiting_first_write,  // The backend has no epoch record yet. The first write creates it.
 };
 
 }  // namespace ragfs

@@ -8,13 +8,16 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kMaxWriteDelayNs = 15 * 60 * kNsPerSec;  // S3 rejects a request with an older signature
+// A write can take effect at most this long after it was sent, because S3 rejects a request with an older signature.
+constexpr int64_t kMaxWriteDelayNs = 15 * 60 * kNsPerSec;
 
-// The objects before this index are the written paths and the listings that show them.
+// Returns how many of the leading `objects` a write changes directly: the written paths, and the listings that show
+// them. The remaining objects are the listings further up (see the "chain" in listing_history.h).
 size_t end_of_direct_objects(std::span<const ObjectId> objects) {
   const auto marker = std::ranges::find_if(objects, is_chain_marker);
   const auto index = static_cast<size_t>(marker - objects.begin());
-  // The child may be the written path itself. Its parent's listing then follows the marker.
+  // With this marker, the changing child may be the written path itself. The listing right after the marker is then
+  // that of the path's parent, so include that listing too.
   if (marker != objects.end() && ChainMarker{*marker} == ChainMarker::child_may_change) return index + 2;
   return index;
 }

@@ -1,7 +1,8 @@
-// UnknownOutcomes: remembers when the intents of objects ended without a commit. Such a write may still take effect,
-// and the log will not show it.
+// UnknownOutcomes: remembers the objects of writes whose intent ended without a commit that this node has seen, for
+// example because the intent expired. Such a write may still take effect later, and the log will not show that.
 //
-// Bounds: two generations of kGenerationObjects objects. The writes of a dropped generation count for every object.
+// Bounds: the objects are kept in two generations of kGenerationObjects each. When the older generation is dropped, its
+// writes are assumed to affect every object.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -14,9 +15,12 @@
 
 namespace ragfs {
 
+// Selects which objects of a write count as changed by it.
 enum class LateEffect : uint8_t {
   any,
-  direct,  // omits the listings further up, in which only an implicit directory can appear or disappear
+  // Only the written paths and the listings that show them. This omits the listings further up, in which the write can
+  // only make an implicit directory appear or disappear.
+  direct,
 };
 
 class UnknownOutcomes {
@@ -26,13 +30,13 @@ class UnknownOutcomes {
   // `clock` must outlive this object.
   explicit UnknownOutcomes(const Clock& clock) : clock_(clock) {}
 
-  // `objects`: those of one intent, in their order.
+  // Records a write with an unknown outcome. `objects` are those of its intent, in the intent's order.
   void add(std::span<const ObjectId> objects);
-  // Whether such a write of `object` may have taken effect during the last `age_ns`.
+  // Whether a recorded write of `object` may have taken effect during the last `age_ns`.
   bool may_have_changed(ObjectId object, int64_t age_ns, LateEffect effect = LateEffect::any) const;
 
  private:
-  // Each time is the last one at which a write can take effect; 0 = there is no such write.
+  // Each field is the latest time at which a recorded write can still take effect, or 0 if there is no such write.
   struct Record {
     int64_t any_until_ns = 0;
     int64_t direct_until_ns = 0;
@@ -43,7 +47,8 @@ class UnknownOutcomes {
   };
 
   const Clock& clock_;
-  std::atomic<int64_t> latest_until_ns_{0};  // saves the lock while there are no such writes
+  // The latest time in any record. It lets may_have_changed() return without the mutex if no write is recent enough.
+  std::atomic<int64_t> latest_until_ns_{0};
   mutable Mutex mutex_;
   Generation current_ RAGFS_GUARDED_BY(mutex_);
   Generation previous_ RAGFS_GUARDED_BY(mutex_);

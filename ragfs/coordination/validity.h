@@ -1,7 +1,7 @@
 // Validity: whether cached content may answer a read, and if not, why.
 //
-// The log (LogView::check()) and the content's age (AgePolicy::classify()) each yield one. The values are ordered from
-// the best to the worst, so std::max combines them.
+// The invalidation log (LogView::check()) and the content's age (AgePolicy::classify()) each yield a Validity. The
+// values are ordered from the best to the worst, so std::max combines the two results.
 // Thread safety: a value type.
 #pragma once
 
@@ -11,14 +11,14 @@ namespace ragfs {
 
 enum class Validity : uint8_t {
   valid,
-  // By age:
-  revalidate_after_serving,   // only in an exclusive mount: may answer a read, which must queue a check
-  revalidate_before_serving,  // may answer a read only after the backend has confirmed its version
-  // By the log:
-  unconfirmed,  // a change may have been missed: a file needs revalidation, and a listing is read again
-  changed,      // a miss
-  open_intent,  // a mutation is running: read the backend, and join no flight
-  // By the TTL:
+  // These two values result from the content's age.
+  revalidate_after_serving,   // Exclusive mounts only: a read may use it, but must queue a revalidation.
+  revalidate_before_serving,  // A read may use it only after the backend has confirmed its version.
+  // These three values result from the invalidation log.
+  unconfirmed,  // The node may have missed a change. A file needs revalidation, and a listing is read again.
+  changed,      // A mutation has changed the content, so the read is a miss.
+  open_intent,  // A mutation is running. The read must call the backend itself, and not share another read's call.
+  // The content has outlived its TTL.
   expired,
 };
 

@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, 3> kLogKindNames = {"none", "host", "redis"};
-constexpr uint32_t kChallengedBit = 256;  // in FAILURES
+constexpr uint32_t kChallengedBit = 256;  // Added to the field FAILURES if the record is challenged.
 
 std::string_view take_record_field(std::string_view& rest) {
   const std::string_view field = rest.substr(0, rest.find(' '));
@@ -60,7 +60,8 @@ std::optional<EpochRecord> decode_epoch_record(std::string_view bytes) {
   record.changed_at_unix_s = take_record_number<uint32_t>(rest, 10);
   const bool is_printable = std::ranges::all_of(record.log_id, [](char c) { return c > ' ' && c <= '~'; });
   if (record.log_id.empty() || !is_printable || record.read_lease_ms > kMaxReadLeaseMs) return std::nullopt;
-  // This checks the magic word, the version, the syntax of each field and the checksum.
+  // Encode the record again and compare the bytes. This one comparison checks the magic word, the version, the syntax
+  // of each field and the checksum.
   if (encode_epoch_record(record) != bytes) return std::nullopt;
   return record;
 }

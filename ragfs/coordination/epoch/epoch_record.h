@@ -4,8 +4,10 @@
 //
 //   ragfs-epoch 1 EPOCH pending|active TREE host|redis|none LOG_ID READ_LEASE_MS FAILURES CHANGED_AT_UNIX_S CHECKSUM
 //
-// 1 is the version; change it with the format. EPOCH, TREE and CHECKSUM have 16 hexadecimal digits. CHECKSUM is the
-// XXH3-64 of all bytes before it. A challenge adds 256 to FAILURES. With `none`, TREE and LOG_ID are a writer's claim.
+// The 1 is the format's version; change it whenever the format changes. EPOCH, TREE and CHECKSUM have 16 hexadecimal
+// digits. CHECKSUM is the XXH3-64 of all bytes before it. If `challenged` is set, 256 is added to FAILURES. If the kind
+// of log is `none`, TREE and LOG_ID hold a "claim": the log that a writer would like to use. record_log_source.cc
+// explains challenges and claims.
 // Thread safety: a value type and pure functions.
 #pragma once
 
@@ -24,14 +26,15 @@ enum class LogKind : uint8_t { none, host, redis };
 
 struct EpochRecord {
   uint64_t epoch = 0;    // random
-  bool pending = false;  // leases of the previous epoch may still be running
+  bool pending = false;  // True while leases of the previous epoch may still be running.
   uint64_t tree_hash = 0;
   LogKind log = LogKind::none;
-  std::string log_id = "-";    // the Redis log's ID, the host_id(), or "-"; printable, without spaces
-  uint32_t read_lease_ms = 0;  // of a Redis log; at most kMaxReadLeaseMs
-  uint32_t failures = 0;       // logs that were abandoned in quick succession; below 256
+  // The Redis log's ID, the host_id() of a ring's host, or "-". It must be printable and have no spaces.
+  std::string log_id = "-";
+  uint32_t read_lease_ms = 0;  // For a Redis log. At most kMaxReadLeaseMs.
+  uint32_t failures = 0;       // How many logs were abandoned in quick succession. Below 256.
   uint32_t changed_at_unix_s = 0;
-  bool challenged = false;  // a node asks whether the log is still in use
+  bool challenged = false;  // Set by a node that cannot use the log, to ask whether any node still uses it.
 
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };

@@ -15,10 +15,12 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
-// Between two attempts with a log, the cause of the last failure probably still applies.
+// How long the cause of the last failure is remembered for the status message. While the nodes keep alternating between
+// no log and a new attempt, that cause probably still applies.
 constexpr int64_t kKeepCauseNs = 600 * kNsPerSec;
 
-// A server that is out of memory, or lacks replicas, answers polls but rejects appends.
+// Tests the log by appending an empty mark. A poll would not be enough, because a Redis server that is out of memory,
+// or lacks replicas, answers polls but rejects appends.
 Result<void> test_append(InvalidationLog& log, Deadline deadline) {
   const LogEntry mark{.kind = LogEntryKind::mark, .id = random_u64() | 1};
   return drop_value(log.exchange(0, &mark, deadline));
@@ -89,13 +91,15 @@ Result<LogGrant> LogOpener::open_ring(uint64_t record_epoch, LogNeed need, uint6
 Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline) {
   const uint64_t epoch = grant_epoch(record.epoch, record.log_id);
   if (redis_.id != record.log_id) redis_ = {.id = record.log_id};
-  // One failed request does not end an epoch, because that would delay the writes of all hosts. A reader does not wait
-  // for a server that is known to fail.
+  // Test the log before its first use, and after a request to it has failed. One failed request alone does not end the
+  // epoch, because a new epoch delays the writes of all hosts. Once a test has failed, only writers and the background
+  // thread repeat it, so that a reader does not wait for a failing server.
   const bool may_retry =
       need == LogNeed::write || (need == LogNeed::background && options_.clock->monotonic_ns() >= redis_.retry_at_ns);
   if (redis_.error ? may_retry : !redis_.was_used || failed == epoch) {
     const Result<void> tested = test_redis(deadline);
-    // The caller's own limit says nothing about the server.
+    // If the caller's deadline or an interrupt has ended the test, do not record an error, because the server may be
+    // healthy.
     if (!tested && (deadline.expired() || is_interrupted())) return fail(ErrorCode::timeout, tested.error().message);
     redis_.error = tested ? std::nullopt : std::optional(tested.error());
     redis_.retry_at_ns = options_.clock->monotonic_ns() + kReopenRedisNs;
@@ -113,9 +117,11 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
 }
 
 Result<void> LogOpener::test_redis(Deadline deadline) {
-  // Opening also replaces a pooled connection that the server has closed, which an append may not do.
+  // Open the log even if it is already open. Opening sends a poll, which is repeated on a new connection if the server
+  // has closed the pooled connection. An append must not be repeated, so it would fail in that case.
   RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<InvalidationLog> log, options_.open_redis(redis_.id, deadline));
-  if (redis_.log == nullptr) redis_.log = std::move(log);  // all grants of an epoch have the same object
+  // Keep the first object, because all grants of an epoch must point to the same log object.
+  if (redis_.log == nullptr) redis_.log = std::move(log);
   return test_append(*redis_.log, deadline);
 }
 
@@ -134,7 +140,8 @@ std::shared_ptr<InvalidationLog> LogOpener::open_lock_log(Deadline deadline) {
       uses_ring ? ragfs::open_ring(options_.tree.ring_directory, options_.tree.tree_hash, false, *options_.clock)
                 : options_.open_redis("", deadline);
   if (!log) lock_log_retry_at_ns_ = options_.clock->monotonic_ns() + kReopenRedisNs;
-  // Another object would start a new session.
+  // Keep the existing object if the log's ID is unchanged, because LogFollower starts a new session whenever a grant
+  // points to another object.
   if (!log || lock_log_ == nullptr || (*log)->id() != lock_log_->id()) lock_log_ = log.value_or(nullptr);
   return lock_log_;
 }
@@ -164,7 +171,8 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
 bool LogOpener::is_foreign(const EpochRecord& record) const {
   if (record.tree_hash != options_.tree.tree_hash) return true;
   if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
-  return record.log == LogKind::host || !options_.open_redis;  // any other ID may be that of this node's Redis
+  // If this node has a Redis, any remaining ID may be that of a log in the same Redis, so it is not certainly foreign.
+  return record.log == LogKind::host || !options_.open_redis;
 }
 
 bool LogOpener::has_lost_log(const EpochRecord& record) const {

@@ -1,4 +1,4 @@
-// LogOpener: opens the log that an epoch record names, and keeps it open while records name it.
+// LogOpener: opens the log that the epoch record names, and keeps that log open for as long as the record names it.
 //
 // It knows nothing about leases, and does not change the record.
 // Thread safety: not thread-safe.
@@ -18,64 +18,72 @@ class LogOpener {
   // `options` must outlive the opener.
   explicit LogOpener(const RecordLogOptions& options);
 
-  // Makes StoredEpoch::incarnation part of the epoch of later grants. It does not affect which log they name.
+  // Makes StoredEpoch::incarnation a part of the epoch number in later grants, so that the cache entries of another
+  // copy of the database are revalidated. The incarnation does not affect which log is granted.
   void set_incarnation(uint64_t incarnation) { incarnation_ = incarnation; }
 
-  // Returns a grant for an active record, without its lease. If this node cannot use the log, `may_write` is false.
-  // `failed`: see LogSource::acquire(). Errors: timeout (`deadline` or an interrupt), those of the host's LogSource.
+  // Returns a grant for the log that `record` names. The record must be active, and the caller fills in the grant's
+  // epoch lease. If this node cannot use the log, the grant's `may_write` is false. LogSource::acquire() describes
+  // `failed`.
+  // Errors: timeout (at `deadline`, or after an interrupt), and the errors of the host's LogSource.
   Result<LogGrant> open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
   // Like open(), for this host's ring.
   Result<LogGrant> open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline);
-  // Returns a grant for the mode `revalidate`, and leaves the ring.
+  // Returns a grant without a log, for the mode `revalidate`. The opener stops using the ring if it was using it.
   LogGrant without_log(uint64_t record_epoch, bool may_write, std::string reason);
-  // Returns the LogGrant::lock_log: this node's own log, or its host's ring with `single_host`. Returns nullptr while
-  // that log does not work.
+  // Returns the log for LogGrant::lock_log. That is the host's ring if `single_host` is set or no Redis is configured,
+  // and otherwise the log in the configured Redis. Returns nullptr while that log does not work.
   std::shared_ptr<InvalidationLog> open_lock_log(Deadline deadline);
 
-  // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and leaves
-  // `record` unchanged, if that log does not work.
+  // Makes `record` name this node's own log, which is the log in the configured Redis, or the host's ring if no Redis
+  // is configured. Returns false, and leaves `record` unchanged, if the Redis log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
-  // True if the log or the claim in `record` is certainly that of another host, or of a process with other settings.
+  // True if the log that `record` names or claims certainly belongs to another host, or to a process with other
+  // settings.
   bool is_foreign(const EpochRecord& record) const;
-  // The next two make no request. They rely on what the last open() of `record` found.
-  // True if this node has used the log, and its Redis no longer has it.
+  // The next two methods send no request. They rely on what the last open() of `record` has found.
+  //
+  // True if this node has used the Redis log that `record` names, and the Redis server no longer has that log.
   bool has_lost_log(const EpochRecord& record) const;
   // True if Redis failed for any reason other than a missing log.
   bool is_redis_down(const EpochRecord& record) const;
 
  private:
-  // This node's state for the Redis log that a record named last.
+  // This node's state for the Redis log that the epoch record has named most recently.
   struct NamedRedisLog {
     std::string id;
     std::shared_ptr<InvalidationLog> log;  // nullptr until it has been opened
     bool was_used = false;
-    std::optional<Error> error;  // why it cannot be used now
+    std::optional<Error> error;  // Why the log cannot be used now.
     int64_t retry_at_ns = 0;
   };
 
-  // All nodes of one incarnation compute the same number, so they can use each other's entries in a shared provider.
+  // Computes LogGrant::epoch, which becomes a part of the stamps. All nodes that use the same log and the same
+  // incarnation of the backend compute the same number, so they can use each other's entries in a shared cache
+  // provider.
   uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) const;
   Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
   // Returns a grant for a record whose log this node cannot use, and remembers `cause`.
   LogGrant unusable(const EpochRecord& record, std::string cause);
-  // The reason for a record that names no log. The record has no cause, so it gives the last one that this node saw.
+  // Explains to the operator why the epoch record names no log. The record does not store a cause, so the text gives
+  // the last cause that this node has seen.
   std::string describe_missing_log() const;
   // Opens redis_.log if necessary, and tests that it accepts an entry.
   Result<void> test_redis(Deadline deadline);
-  // Leaves the ring, and returns the presence locks with the tag 0 (see make_presence()).
+  // Stops using the ring, and returns presence locks with the tag 0, which stands for "no ring" (see make_presence()).
   std::shared_ptr<Presence> untagged_presence();
 
   const RecordLogOptions& options_;
   const std::string host_id_;
   uint64_t incarnation_ = 0;
   std::unique_ptr<LogSource> ring_source_;  // nullptr unless the last grant was for the ring
-  uint64_t ring_epoch_ = 0;                 // of the last grant of ring_source_
-  std::shared_ptr<Presence> presence_;      // for all other grants
+  uint64_t ring_epoch_ = 0;                 // The epoch in the last grant of ring_source_.
+  std::shared_ptr<Presence> presence_;      // The presence locks for the grants without a ring.
   NamedRedisLog redis_;
   std::shared_ptr<InvalidationLog> lock_log_;
   int64_t lock_log_retry_at_ns_ = 0;
-  std::optional<Error> own_log_error_;  // of name_own_log(), until Redis works again
-  std::string last_cause_;              // of unusable()
+  std::optional<Error> own_log_error_;  // The last error of name_own_log(). Cleared when Redis works again.
+  std::string last_cause_;              // The last `cause` that was passed to unusable().
   int64_t last_cause_ns_ = 0;
 };
 

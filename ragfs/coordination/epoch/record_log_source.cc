@@ -1,17 +1,20 @@
 // RecordLogSource: reads the epoch record, grants its lease, and decides when to change it.
 //
-// Safety rests on three rules, and not on who changes the record or when:
-// - Only an active record grants its log, for one lease from the moment at which the read was sent.
-// - A changed record stays pending until some node has seen it for one lease. All older leases have then ended.
+// Safety depends only on the following three rules, and not on which node changes the record or when:
+// - Only an active record grants its log. The grant lasts for one epoch lease from the moment at which the read was
+//   sent.
+// - A record with a new epoch stays pending until some node has seen it unchanged for one epoch lease. All leases on
+//   the previous record have then ended.
 // - A missing record grants no lease, so the first record can be active at once.
 //
-// The policy in propose() only avoids repeated stalls. A new epoch stalls all writes, so a node that can wait first
-// asks whether another node still needs the present one. It does so by changing the record within its epoch, which
-// affects no lease:
-// - If the record names no log, each writer stores its own log in it as a claim. Writers with different logs keep
-//   replacing each other's claims. A claim that stays shows that they agree.
-// - If it names a log that a reader cannot use, the reader sets a challenge. Any user of that log clears it. A
-//   challenge that stays shows that the log is abandoned.
+// The policy in propose() only serves to avoid repeated stalls. A new epoch stalls all writes, so a node that can wait
+// first asks whether another node still needs the present epoch. It asks by amending the record, which means changing
+// it without starting a new epoch. That affects no lease. There are two kinds of amendment:
+// - If the record names no log, each writer stores the ID of its own log in the record as a "claim". A node's own log
+//   is the one in its configured Redis, or else its host's ring. Writers with different logs keep replacing each
+//   other's claims. If a claim stays for several seconds, all writers therefore agree on that log.
+// - If the record names a log that a reader cannot use, the reader sets a flag, the "challenge". Any node that uses the
+//   log clears the flag. If the flag stays for several seconds, the log is therefore abandoned.
 #include "ragfs/coordination/epoch/record_log_source.h"
 
 #include <fmt/format.h>
@@ -33,26 +36,33 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kEpochLeaseNs = kLeaseMs * kNsPerMs;
-constexpr int64_t kHeldEpochLeaseNs = kEpochLeaseNs - kEpochLeaseNs / 100;  // allows for clock drift
+constexpr int64_t kHeldEpochLeaseNs = kEpochLeaseNs - kEpochLeaseNs / 100;  // 1 % shorter, for clock drift.
 constexpr int64_t kMaxAcquireMs = 60'000;
-// A renewal starts one second before the lease ends, which leaves time for a second attempt.
+// A background read of the record is repeated if it has no answer after this time. The renewal starts one second before
+// the lease ends, so the second attempt can still succeed in time.
 constexpr int64_t kRepeatReadAfterMs = 400;
 constexpr int kMaxSwapsPerAcquire = 16;
 constexpr int64_t kPendingPollNs = 250 * kNsPerMs;
 
 constexpr uint32_t kMaxFailures = 6;
-constexpr int64_t kStableLogS = 600;  // a log that has lasted this long resets the failures
-// For this long after a write or a challenge, a node expects further ones.
+// Once a log has lasted this many seconds, the record's count of failures is treated as 0.
+constexpr int64_t kStableLogS = 600;
+// For this long after a write, a node counts as a writer. For this long after a challenge, it expects further
+// challenges, and reads the record more often.
 constexpr int64_t kRecentNs = 300 * kNsPerSec;
 
-// How long other nodes have to object. They read the record twice a second. Together with the pending state, each wait
-// stays below 10 s.
+// How long other nodes have to object to a challenge or a claim. They read the record twice a second. Each of these
+// waits plus the pending state of the new epoch takes less than 10 s.
 constexpr int64_t kChallengeWaitNs = 3'750 * kNsPerMs;
 constexpr int64_t kClaimWaitNs = 4'750 * kNsPerMs;
-constexpr int64_t kRepairedClaimWaitNs = 2'250 * kNsPerMs;  // this node's Redis was down, which was the likely cause
-constexpr int64_t kForeignClaimWaitNs = 5'750 * kNsPerMs;   // the longest, so that a claim's owner is first
+// The wait is shorter if this node's Redis was down, because that outage, and not a disagreement, is probably why the
+// record names no log.
+constexpr int64_t kRepairedClaimWaitNs = 2'250 * kNsPerMs;
+// The wait for another node's claim is the longest, so that the node that has made the claim acts first.
+constexpr int64_t kForeignClaimWaitNs = 5'750 * kNsPerMs;
 
-// The pauses before a node that can continue without a change of the record attempts one again.
+// The pauses between two attempts to change the record. They do not apply to a writer that cannot continue without the
+// change.
 constexpr int64_t kRetrySwapNs = 1 * kNsPerSec;
 constexpr int64_t kRetryRefusedSwapNs = 60 * kNsPerSec;
 constexpr int64_t kRetryOwnLogNs = 750 * kNsPerMs;
@@ -65,7 +75,9 @@ bool name_same_log(const EpochRecord& a, const EpochRecord& b) {
   return a.tree_hash == b.tree_hash && a.log_id == b.log_id;
 }
 
-// For a change within the epoch. A new time keeps the version of an earlier record from returning.
+// Returns a copy of `record` for a change within the same epoch. It increments the time, so that the new record never
+// has the bytes of an earlier record. Equal bytes could have an equal version, and other nodes would then miss the
+// change.
 EpochRecord amended(EpochRecord record) {
   ++record.changed_at_unix_s;
   return record;
@@ -88,7 +100,8 @@ class RecordLogSource final : public LogSource {
     for (int swaps = 0;;) {
       RAGFS_RETURN_IF_ERROR(read_record_promptly(need, deadline));
       RAGFS_ASSIGN_OR_RETURN(LogGrant grant, make_grant(need, std::exchange(failed, 0), deadline));
-      // A blocked writer needs another record. Any other caller can continue, so it pauses after a failed swap.
+      // A blocked writer cannot continue until the record changes, so it may always try to swap the record. Any other
+      // caller can continue with the present record, so it does not try again for a while after a failed swap.
       const bool is_blocked = need == LogNeed::write && !grant.may_write;
       const bool may_swap = is_blocked || (!swap_failed && now_ns() >= next_swap_ns_);
       const std::optional<EpochRecord> next = may_swap ? propose(grant, need, deadline) : std::nullopt;
@@ -110,17 +123,19 @@ class RecordLogSource final : public LogSource {
 
   bool note_write() override {
     written_at_ns_.store(now_ns(), std::memory_order_relaxed);
-    return options_.is_short_lived && !has_granted_write_;  // its first write may have to create the record
+    // A short-lived command must call acquire() for its first write. It has not changed the record while it only read,
+    // so it may still have to create the record.
+    return options_.is_short_lived && !has_granted_write_;
   }
 
  private:
-  // The result of the last read.
+  // The result of the last read of the epoch record.
   struct Observation {
-    EpochVersion version;               // a record that may not be read counts as missing
-    std::optional<EpochRecord> record;  // nullopt also if it is damaged or of another version
-    std::optional<Error> denial;        // of the read
+    EpochVersion version;               // If the read was denied, the record counts as missing.
+    std::optional<EpochRecord> record;  // Also nullopt if the record is damaged or has another format version.
+    std::optional<Error> denial;        // Set if the backend has denied the read.
     int64_t sent_ns = 0;
-    int64_t first_seen_ns = 0;  // when a reply first had this version
+    int64_t first_seen_ns = 0;  // When a read first returned this version.
   };
 
   int64_t now_ns() const { return options_.clock->monotonic_ns(); }
@@ -128,7 +143,8 @@ class RecordLogSource final : public LogSource {
   bool is_writer() const { return now_ns() < written_at_ns_.load(std::memory_order_relaxed) + kRecentNs; }
   bool has_written() const { return written_at_ns_.load(std::memory_order_relaxed) != kLongAgoNs; }
   bool is_unchanged_for(int64_t ns) const { return now_ns() >= seen_.first_seen_ns + ns; }
-  // True while this node may have to answer or complete a change of the record.
+  // True while the nodes may be choosing a log. This node must then read the record often, so that it can answer a
+  // challenge or a claim, or activate a pending record.
   bool is_unsettled() const {
     if (!seen_.record || now_ns() + kRetrySwapNs < next_swap_ns_) return false;
     return seen_.record->pending || seen_.record->log == LogKind::none || now_ns() < contested_at_ns_ + kRecentNs;
@@ -156,7 +172,9 @@ class RecordLogSource final : public LogSource {
                     outer, kEffect));
   }
 
-  // A few requests to a fast backend take seconds. A new request is then answered sooner than the slow one.
+  // Reads the record. If the backend is normally fast, a background read is given up after kRepeatReadAfterMs and sent
+  // again. Even a fast backend takes seconds for a few requests, and a new request is then answered sooner than the
+  // slow request.
   Result<void> read_record_promptly(LogNeed need, Deadline deadline) {
     if (need == LogNeed::background && was_read_prompt_) {
       const Deadline repeat_at = Deadline::in_ms(kRepeatReadAfterMs);
@@ -173,7 +191,9 @@ class RecordLogSource final : public LogSource {
     const int64_t sent_ns = now_ns();
     Result<StoredEpoch> stored = options_.store->read_epoch(deadline);
     if (!stored) {
-      // Credentials for a part of the tree, or only for writing, never see the record. Such a node cannot take part.
+      // Credentials that cover only a part of the tree, or allow only writing, can never read the record. Such a node
+      // cannot take part in the protocol, and continues as if the record were missing. If the node has read the record
+      // before, a denial is an ordinary error.
       if (has_seen_record_ || stored.error().code != ErrorCode::permission_denied) {
         return std::unexpected(std::move(stored.error()));
       }
@@ -201,7 +221,8 @@ class RecordLogSource final : public LogSource {
     bool has_lease = true;
     Result<LogGrant> grant;
     if (!seen_.version.exists && options_.single_host) {
-      // The presence locks detect any process on this host that creates a record for another log.
+      // With `single_host`, use the host's ring although there is no record. If another process on this host creates a
+      // record that names another log, the presence locks detect that process.
       grant = logs_.open_ring(/*record_epoch=*/0, need, failed, deadline);
     } else if (!seen_.version.exists) {
       grant = logs_.without_log(/*record_epoch=*/0, /*may_write=*/true, describe_missing_record());
@@ -225,9 +246,11 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
-  // The last step of a successful acquire().
+  // Fills in the remaining fields of the grant. This is the last step of a successful acquire().
   LogGrant complete_grant(LogGrant grant, LogNeed need, Deadline deadline) {
-    // A record that names no log shows that the writers share none. Without a record, they probably do.
+    // Without an invalidation log, writers get a lock log for their IntentLocks only if they probably all use the same
+    // one. That is the case if there is no record, or with `single_host`. A record that names no log shows that the
+    // writers have failed to agree on a log.
     const bool may_share_log = !seen_.version.exists || options_.single_host;
     if (grant.log == nullptr && grant.may_write && may_share_log) grant.lock_log = logs_.open_lock_log(deadline);
     warn_if_unannounced(deadline);
@@ -238,7 +261,8 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
-  // For a missing record.
+  // Call this only if the record is missing. True if no error has occurred, so that the first write should create the
+  // record.
   bool awaits_first_write() const { return !seen_.denial && swap_error_.empty(); }
 
   std::string describe_missing_record() const {
@@ -264,21 +288,25 @@ class RecordLogSource final : public LogSource {
 
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
     if (!grant.may_write) return propose_replacement(current, need, failures, deadline);
-    // A short command ends before its background thread could answer a challenge.
+    // Challenges are normally answered by the background thread. A short-lived command exits before that thread would
+    // run, so it answers during its write.
     const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
     if (need == LogNeed::background || answers) return propose_as_user(current, failures, deadline);
     return std::nullopt;
   }
 
-  // For a missing record.
+  // Returns the record to create if the backend has none.
   EpochRecord propose_first(Deadline deadline) {
     EpochRecord first = new_record(/*failures=*/0);
-    first.pending = has_seen_record_;  // leases on a deleted record may still be running
+    // If this node has seen a record before, that record was deleted, and leases on it may still be running. The new
+    // record must then start as pending.
+    first.pending = has_seen_record_;
     logs_.name_own_log(first, deadline);
     return first;
   }
 
-  // For a pending record. Returns nullopt until all leases on the previous record have ended.
+  // Returns the active form of the pending record `current`, or nullopt until all leases on the previous record have
+  // ended.
   std::optional<EpochRecord> propose_activation(const EpochRecord& current) const {
     if (!is_unchanged_for(kEpochLeaseNs) && rule_enabled(Rule::kEpochWait)) return std::nullopt;
     EpochRecord active = current;
@@ -286,7 +314,8 @@ class RecordLogSource final : public LogSource {
     return active;
   }
 
-  // For a log that this node cannot use. A writer always proposes another one. Others do so only if the log is lost or
+  // Handles a record that names a log which this node cannot use. A writer always proposes a new epoch, because it
+  // cannot write otherwise. A reader or the background thread proposes a new epoch only if the log is lost or
   // abandoned.
   std::optional<EpochRecord> propose_replacement(const EpochRecord& current, LogNeed need, uint32_t failures,
                                                  Deadline deadline) {
@@ -296,17 +325,21 @@ class RecordLogSource final : public LogSource {
 
     own_log_failed_ = logs_.is_redis_down(current);
     if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
-    // A restart of Redis is no failure. Nor is the log of a short command, which the next writer can simply replace.
+    // Count this change as a failure, with two exceptions. A lost log only means that Redis has restarted. A
+    // short-lived command exits soon, so the next writer can simply replace the command's log.
     EpochRecord next = new_record(is_lost || options_.is_short_lived ? failures : std::min(failures + 1, kMaxFailures));
-    // After a second failure, the writers probably cannot use each other's logs. The new record then names no log.
+    // Name this node's own log only if there was no earlier failure, or if the previous log was lost. After a second
+    // failure, the writers probably cannot use each other's logs, so the new record names no log.
     if ((failures == 0 || is_lost) && !own_log_failed_) logs_.name_own_log(next, deadline);
     return next;
   }
 
-  // Challenges a log that this reader cannot use, and replaces it if no node answers. That is not counted as a failure,
-  // because every restart of a container leaves such a log behind.
+  // Challenges a log that this reader cannot use, and proposes the reader's own log if no node clears the challenge.
+  // This does not count as a failure, because it is normal: after every restart of a container, the record still names
+  // the ring of the old container.
   std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A node that lacks the Redis setting must not displace idle users of Redis, unless they have displaced it.
+    // A node without a Redis setting does not challenge a Redis log, because the users of that log may only be idle.
+    // The exception is a node that has had a log before, which those users have replaced.
     const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
     if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
     if (current.challenged) {
@@ -319,9 +352,11 @@ class RecordLogSource final : public LogSource {
     return next;
   }
 
-  // For a log that this node uses. Clears a challenge, or proposes this node's setting of the read lease.
+  // Handles a record that names a log which this node uses. Clears a challenge, or proposes a new epoch if this node is
+  // configured with another read lease than the record has.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A node with a Redis uses its host's ring only as long as no other host misses a shared log.
+    // A challenge of this host's ring means that another host needs a log too. If this node has a Redis, it does not
+    // defend the ring: it leaves the challenge in place, and later proposes the Redis log, which both hosts can use.
     if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
     }
@@ -330,18 +365,21 @@ class RecordLogSource final : public LogSource {
       next.challenged = false;
       return next;
     }
-    // A node compares its setting only once, so that nodes with different settings do not alternate.
+    // A node compares its read lease with the record's only once. Otherwise, nodes with different settings would keep
+    // replacing each other's epochs.
     const bool changes_lease = current.log == LogKind::redis && !std::exchange(has_compared_read_lease_, true) &&
                                current.read_lease_ms != options_.read_lease_ms;
     return changes_lease ? propose_own_log(failures, deadline) : std::nullopt;
   }
 
-  // For a record that names no log. Stores this writer's claim, or proposes its log once no writer objects.
+  // Handles a record that names no log. Stores this writer's claim in the record, or proposes a new epoch with this
+  // node's own log once no writer objects.
   std::optional<EpochRecord> propose_claim(const EpochRecord& current, LogNeed need, Deadline deadline) {
     if (has_amended_) return std::nullopt;
     const bool is_background = need == LogNeed::background;
     const bool is_first = !own_claim_;
-    // A writer does not wait for a Redis that is known to fail.
+    // Test this node's own log to form the claim. The background thread repeats the test regularly. A write makes only
+    // the first test, and skips it if Redis is known to fail, so that the write does not wait for Redis.
     if (is_background ? now_ns() >= next_claim_test_ns_ : is_first && !own_log_failed_) {
       own_claim_ = new_record(/*failures=*/0);
       if (!logs_.name_own_log(*own_claim_, deadline)) own_log_failed_ = true;
@@ -349,7 +387,8 @@ class RecordLogSource final : public LogSource {
     }
     if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
     const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
-    // A short command repeats the claim of its predecessor, to show that such commands still run.
+    // A writer stores its claim if the record has another claim. The first write of a process stores it even if the
+    // record has the same claim, so that a series of short-lived commands shows that it is still running.
     if (is_writer() && (!is_own || !is_background)) {
       if (is_background && !is_unchanged_for(kRetryClaimNs)) return std::nullopt;
       has_amended_ = true;
@@ -369,7 +408,7 @@ class RecordLogSource final : public LogSource {
     return now_ns() >= claim_seen_ns_ + wait_ns;
   }
 
-  // Returns nullopt while this node's own log does not work.
+  // Returns a pending record that names this node's own log, or nullopt while that log does not work.
   std::optional<EpochRecord> propose_own_log(uint32_t failures, Deadline deadline) {
     if (now_ns() < next_own_log_ns_) return std::nullopt;
     EpochRecord next = new_record(failures);
@@ -378,7 +417,7 @@ class RecordLogSource final : public LogSource {
     return std::nullopt;
   }
 
-  // A pending record without a log.
+  // Returns a pending record with a new epoch that names no log.
   EpochRecord new_record(uint32_t failures) const {
     return {.epoch = random_u64(),
             .pending = true,
@@ -387,12 +426,14 @@ class RecordLogSource final : public LogSource {
             .changed_at_unix_s = static_cast<uint32_t>(now_unix_s())};
   }
 
-  // The time since this node first saw the record is a lower bound, in case the writer's clock was ahead.
+  // Returns the record's age in seconds. The time in the record makes it look too young if its writer's clock was
+  // ahead, so the age is at least the time since this node first saw the record.
   int64_t age_s(const EpochRecord& record) const {
     return std::max(now_unix_s() - record.changed_at_unix_s, (now_ns() - seen_.first_seen_ns) / kNsPerSec);
   }
 
-  // Returns false, and sets swap_error_, after an error. Losing to another node is no error. `attempt` counts from 1.
+  // Tries to replace the record by `next` with compare-and-swap. After an error, sets swap_error_ and returns false. If
+  // another node has changed the record first, that is not an error. `attempt` counts from 1.
   bool swap(const EpochRecord& next, int attempt, Deadline deadline) {
     Result<EpochStore::Swap> swapped;
     if (attempt > kMaxSwapsPerAcquire) {
@@ -420,19 +461,19 @@ class RecordLogSource final : public LogSource {
   bool has_seen_record_ = false;
   bool has_compared_read_lease_ = false;
   bool has_used_log_ = false;
-  bool has_amended_ = false;     // during this acquire()
-  bool own_log_failed_ = false;  // since this node last used a log
+  bool has_amended_ = false;     // True if the running acquire() has proposed an amendment.
+  bool own_log_failed_ = false;  // True if this node's Redis has failed since the node last used a log.
   bool has_warned_of_denial_ = false;
   bool has_checked_nesting_ = false;
   bool is_nested_ = false;
   bool was_read_prompt_ = false;
-  std::optional<EpochRecord> own_claim_;  // names this node's own log, or none if its last test failed
-  std::string swap_error_;                // of the last swap that failed
+  std::optional<EpochRecord> own_claim_;  // Names this node's own log, or no log if the last test of it failed.
+  std::string swap_error_;                // The message of the last swap that failed.
   std::atomic<int64_t> written_at_ns_{kLongAgoNs};
   std::atomic<bool> has_granted_write_{false};
-  int64_t contested_at_ns_ = kLongAgoNs;  // when this node last saw a challenge, or replaced another node's log
-  int64_t claim_seen_ns_ = 0;             // when a reply first had the present claim
-  int64_t foreign_seen_ns_ = kLongAgoNs;  // when the record last changed to a foreign log or claim
+  int64_t contested_at_ns_ = kLongAgoNs;  // When this node last saw a challenge, or replaced another node's log.
+  int64_t claim_seen_ns_ = 0;             // When a read first returned the present claim.
+  int64_t foreign_seen_ns_ = kLongAgoNs;  // When the record last changed to a foreign log or claim.
   int64_t next_claim_test_ns_ = 0;
   int64_t next_challenge_ns_ = 0;
   int64_t next_swap_ns_ = 0;

@@ -17,13 +17,16 @@ namespace ragfs {
 struct RecordLogOptions {
   std::shared_ptr<EpochStore> store;
   HostTree tree;
-  // As open_redis_log(). Empty if no Redis is configured.
+  // Opens a Redis log, like open_redis_log(). The function is empty if no Redis is configured.
   std::function<Result<std::shared_ptr<InvalidationLog>>(std::string_view id, Deadline)> open_redis;
-  int64_t read_lease_ms = 10;  // proposed by this node; the record's value counts
-  bool single_host = false;    // use the ring if the record is missing and cannot be created
+  // The read lease that this node proposes for a new epoch. All nodes use the value in the epoch record.
+  int64_t read_lease_ms = 10;
+  // If true, the node uses its host's ring when the epoch record is missing and cannot be created.
+  bool single_host = false;
   const Clock* clock = &boot_clock();
-  bool is_short_lived = false;  // a single command, which leaves the record alone unless it writes
-  // Receives, once each, the reasons for which other hosts do not learn of writes. May be empty.
+  // True for a process that runs a single command. It creates or changes the epoch record only if it writes.
+  bool is_short_lived = false;
+  // Receives a warning if other hosts will not learn of some writes. Each warning is passed only once. May be empty.
   std::function<void(std::string_view reason)> warn = {};
 };
 

@@ -13,8 +13,8 @@
 namespace ragfs {
 namespace {
 
-// A private ring that stands in for a shared one that could not be opened. It reports itself as replaced once the
-// shared ring can be opened, which it tries once a minute.
+// A private ring that is used when the shared ring cannot be opened. is_replaced() tries to open the shared ring once a
+// minute, and returns true once that has succeeded, so that the node changes to the shared ring.
 class FallbackRing final : public InvalidationLog {
  public:
   FallbackRing(const HostTree& tree, const Clock& clock)
@@ -52,7 +52,9 @@ class HostLogSource final : public LogSource {
     if (grant_.log == nullptr || grant_.log->is_replaced()) {
       join(false);
     } else if (need == LogNeed::write && failed == grant_.epoch) {
-      join(true);  // a reader's short wait for the lock does not show that its holder is stopped
+      // A writer has failed to use the ring, so replace the ring. A reader's failure is not enough: a reader waits only
+      // briefly for the ring's lock, which does not show that the lock's holder is stopped.
+      join(true);
     }
     return grant_;
   }
@@ -65,7 +67,8 @@ class HostLogSource final : public LogSource {
     grant_.log = ring ? std::move(*ring) : std::make_shared<FallbackRing>(tree_, clock_);
     const uint64_t hash = hash64(grant_.log->id());
     grant_.epoch = std::max<uint64_t>(hash, 1);
-    const uint32_t tag = static_cast<uint32_t>(hash >> 32) | 1;  // the tag 0 means "no ring"
+    // Set the lowest bit, because the tag 0 is reserved for nodes without a ring.
+    const uint32_t tag = static_cast<uint32_t>(hash >> 32) | 1;
     grant_.presence = make_presence(tree_, tag, ring ? "" : ring.error().message);
   }
 

@@ -14,24 +14,29 @@
 namespace ragfs {
 
 struct HostTree {
-  uint64_t tree_hash = 0;  // of the backend identity; names the tree's log
-  // Names the tree in presence locks. It equals tree_hash, except that all key encodings of an S3 prefix share one.
+  uint64_t tree_hash = 0;  // A hash of the backend identity. It names the tree's log.
+  // Names the tree in presence locks. It normally equals tree_hash. But mounts of one S3 prefix with different key
+  // encodings have different tree hashes and the same identity hash.
   uint64_t identity_hash = 0;
-  std::vector<uint64_t> enclosing;              // the hashes of the identities that contain this one
-  std::map<uint64_t, std::string> directories;  // the local directory of each identity that has one
+  std::vector<uint64_t> enclosing;              // The identity hashes of the trees that contain this tree.
+  std::map<uint64_t, std::string> directories;  // By identity hash: the tree's local directory, if it has one.
   std::string ring_directory = "/dev/shm";
 };
 
-// Grants the tree's ring, or a private ring while that cannot be opened, and never fails. It replaces the ring if a
-// writer passes the ring's epoch as `failed`. `clock` must outlive the source and its logs.
+// Returns a source that grants the tree's shared ring, or a private ring while the shared ring cannot be opened. Its
+// acquire() never fails. If a writer passes the ring's epoch as `failed`, the source replaces the ring. `clock` must
+// outlive the source and its logs.
 std::unique_ptr<LogSource> make_host_log_source(HostTree tree, const Clock& clock = boot_clock());
 
-// Nodes of one tree with different tags are foreign to each other.
-// `tag` is a hash of the ring's ID, or 0 with Redis or without a log. No lock is taken before the first call.
-// `ring_error` says why the shared ring could not be opened; it becomes the advice if a foreign writer is found.
+// Returns the presence locks of a node of `tree`. No lock is taken before the first call of a Presence method.
+// `tag` identifies the node's log: it is a hash of the ring's ID, or 0 if the node uses Redis or no log. Nodes of one
+// tree with different tags are foreign to each other.
+// `ring_error` says why the shared ring could not be opened. If a foreign writer is found, the error message includes
+// this text.
 std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag, std::string ring_error = "");
 
-// Identifies the processes that share `ring_directory`, by the boot ID, device and inode. Random if unavailable.
+// Returns an ID that is equal for all processes that share `ring_directory`. It consists of the kernel's boot ID and
+// the directory's device and inode. If those cannot be read, the ID is random.
 std::string host_id(const std::string& ring_directory);
 
 }  // namespace ragfs

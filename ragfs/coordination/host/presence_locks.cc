@@ -1,7 +1,9 @@
-// Presence locks are one-byte OFD read locks on existing directories: "/", the ring directory, the data directory and
-// its ancestors. Any user who can read a directory can set and see them, nobody can delete them, and they end with the
-// process. They exclude nobody. A node sets its own bytes before it looks for others, so that of two concurrent nodes
-// at least one sees the other.
+// Presence locks let the processes on one host detect each other if they use the same data with different logs.
+//
+// They are one-byte OFD (open file description) read locks on existing directories: "/", the ring directory, and the
+// data directory with its ancestors. Any user who can read a directory can set and see such locks, nobody can delete
+// them, and they end with their process. They are only signals, and block no process. A node sets its own locks before
+// it looks for those of others, so of two nodes that start concurrently, at least one sees the other.
 #include <fmt/format.h>
 
 #include <array>
@@ -20,20 +22,24 @@ enum class Role : uint8_t { caching, writing };
 constexpr int kTagBits = 28;
 constexpr off_t kTagCount = off_t{1} << kTagBits;
 
-// An offset has 32 bits of the identity hash, 2 bits of role and the tag. `below`: the node's tree is within this one.
+// Returns the offset of the lock byte for the tag 0; a node adds its own tag. From the highest bits to the lowest, an
+// offset consists of 32 bits of the identity hash, `below`, the role and the tag. `below` is true if the node's own
+// tree lies within the tree of `identity_hash`.
 off_t first_offset(uint64_t identity_hash, Role role, bool below) {
   const uint64_t key = (identity_hash & UINT32_MAX) << 2 | (below ? 2U : 0U) | static_cast<uint64_t>(role);
   return static_cast<off_t>(key << kTagBits);
 }
 
-// Queries with F_WRLCK, for which the kernel reports the read locks of other descriptors. Another program's lock on the
-// whole directory counts too, because the kernel reports only one lock and this one could hide a node's byte.
+// Whether another descriptor holds a lock in the range. The query uses F_WRLCK, because the kernel then reports read
+// locks as conflicts. Another program's lock on the whole directory also yields true: the kernel reports only one
+// conflicting lock, so that lock could hide the byte of a node.
 bool is_locked(int fd, off_t start, off_t length) {
   struct flock range = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = start, .l_len = length};
   return length > 0 && (::fcntl(fd, F_OFD_GETLK, &range) != 0 || range.l_type != F_UNLCK);
 }
 
-// After such an error, the directory cannot be skipped: other processes may be using it.
+// After a transient error, the caller must fail instead of skipping the directory, because other processes may be able
+// to lock that directory and rely on it.
 bool is_transient(int sys_errno) {
   return sys_errno == EMFILE || sys_errno == ENFILE || sys_errno == ENOMEM || sys_errno == EIO || sys_errno == EINTR ||
          sys_errno == ENOLCK;
@@ -45,7 +51,8 @@ class PresenceLocks final : public Presence {
       : tree_(std::move(tree)), tag_(tag % kTagCount), ring_error_(std::move(ring_error)) {}
   ~PresenceLocks() override {
     const ForkSafeLock lock(mutex_);
-    // Closing is not enough: a spawned child keeps a copy of each descriptor until it calls exec().
+    // Unlock explicitly. Closing would not release the locks while a spawned child still has copies of the descriptors,
+    // which it keeps until it calls exec().
     for (const Site& site : sites_) set_byte_lock(site.fd.get(), F_UNLCK, 0, 0);
     sites_.clear();
   }
@@ -72,21 +79,24 @@ class PresenceLocks final : public Presence {
   }
 
  private:
-  // The locks on one directory.
+  // A directory on which this node sets locks, and the trees for which it sets them.
   struct Site {
     OwnedFd fd;
     std::string path;
     std::vector<uint64_t> identities;
-    bool required = false;  // other nodes rely on this directory
+    // True if other nodes rely on our locks in this directory. If it cannot be locked, probe_for_writers() fails.
+    bool required = false;
   };
 
-  // "/" and the ring directory get the locks of all identities. An identity's directory gets its locks too.
+  // Chooses the directories to lock. "/" and the ring directory get the locks for this tree and for all enclosing
+  // trees. In addition, each tree that has a local directory gets its own locks on that directory.
   std::vector<Site> plan_sites() const {
     std::vector<uint64_t> all = tree_.enclosing;
     all.push_back(tree_.identity_hash);
     std::map<std::string, Site> by_path;
     by_path[tree_.ring_directory].identities = all;
-    by_path["/"] = {.identities = all, .required = true};  // also covers unreadable ancestors
+    // "/" is required, because its locks also stand in for those on ancestors that this process cannot read.
+    by_path["/"] = {.identities = all, .required = true};
     for (const uint64_t identity : all) {
       const auto directory = tree_.directories.find(identity);
       if (directory == tree_.directories.end()) continue;
@@ -102,7 +112,8 @@ class PresenceLocks final : public Presence {
     return sites;
   }
 
-  // Fails if the error is transient. Otherwise the site is skipped.
+  // Handles a failure to open or lock `site`. Returns the error if it is transient. Otherwise the site is skipped, and
+  // problem_ is set if the site is required.
   Result<void> note_failure(const Site& site, int sys_errno) RAGFS_REQUIRES(mutex_) {
     Error error = error_from_errno(sys_errno, site.path);
     if (is_transient(sys_errno)) return std::unexpected(std::move(error));
@@ -151,7 +162,7 @@ class PresenceLocks final : public Presence {
 
   // Whether a foreign node holds the lock `role`. These nodes are foreign:
   // - any node of an enclosing tree;
-  // - a node of this tree with another tag, which is any byte before or after tag_;
+  // - a node of this tree with another tag, whose lock is any byte of the range except the byte for tag_;
   // - any node of a tree within this one.
   bool finds_foreign(Role role) const RAGFS_REQUIRES(mutex_) {
     for (const Site& site : sites_) {
@@ -176,10 +187,10 @@ class PresenceLocks final : public Presence {
   const HostTree tree_;
   const off_t tag_;
   const std::string ring_error_;
-  Mutex mutex_;  // lock calls on directories do not wait
+  Mutex mutex_;  // May be held during the lock calls, because they never wait.
   std::vector<Site> sites_ RAGFS_GUARDED_BY(mutex_);
   std::array<bool, 2> held_ RAGFS_GUARDED_BY(mutex_) = {};  // by role
-  std::string problem_ RAGFS_GUARDED_BY(mutex_);            // why other nodes might not see the locks
+  std::string problem_ RAGFS_GUARDED_BY(mutex_);            // Why other nodes might not see our locks, or empty.
   bool inherited_ RAGFS_GUARDED_BY(mutex_) = false;
   ForkGuard fork_guard_{[this] { close_in_child(); }};
 };

@@ -16,14 +16,17 @@
 namespace ragfs {
 namespace {
 
-// The hash holds the log's ID, its head, the earliest expiry (`due`) and the open intents. The stream holds the last
-// 10,000 entries, with consecutive positions as their IDs. Losing only the stream causes a gap.
+// The log is stored in two Redis keys. A Redis hash holds the log's ID, its head, the open intents, and the time at
+// which the next intent expires (`due`). A stream holds the last 10,000 entries, whose IDs are their consecutive
+// positions. If only the stream is lost, the log survives, and readers that are behind get a gap.
 //
 // The field `version` names the format of both keys. A log of another version counts as lost.
 //
-// Each kind of server refuses INFO with another text, and some do not name the command. The script therefore catches
-// that error, and replies with its own error code, NOINFO.
+// The script needs INFO for the server's replication ID. Servers that refuse INFO do so with different messages, and
+// some messages do not name the command. The script therefore catches that error, and replies with its own error code,
+// NOINFO.
 //
+// The script has two forms, which open the log and implement exchange(). Their arguments and results are:
 // ARGV: 'open', 16 random hexadecimal digits                 -> the log's ID
 // ARGV: log ID, after, entry or '', the intent's TTL in ms   -> {head, intent was open, gap, entries}, or {} if lost
 constexpr std::string_view kLogScript = R"lua(
@@ -162,7 +165,8 @@ class RedisLog final : public InvalidationLog {
       const Result<LogReply> polled = run_exchange(0, nullptr, deadline);
       return polled ? Result<void>() : std::unexpected(polled.error());
     }
-    // A second copy of this request could create the log again, with the same ID, after it was lost.
+    // Do not let the client repeat this request. If the log were lost in between, a second copy of the request would
+    // create a new log with the same ID, and nodes would not notice the loss.
     const std::array<std::string, 2> arguments = {"open", fmt::format("{:016x}", random_u64())};
     RAGFS_ASSIGN_OR_RETURN(const redis::RespValue reply, run(arguments, redis::Repeat::no, deadline));
     id_ = reply.text.view();
@@ -176,7 +180,8 @@ class RedisLog final : public InvalidationLog {
 
   Result<LogReply> exchange(uint64_t after, const LogEntry* entry, Deadline deadline) override {
     Result<LogReply> reply = run_exchange(after, entry, deadline);
-    // For the users of an open log, a revoked permission is an outage. The next attempt to open it reports the cause.
+    // not_supported means that the permission for INFO was revoked after the log was opened. Report that as an outage
+    // (unavailable). The next attempt to open the log reports the real cause.
     if (!reply && reply.error().code == ErrorCode::not_supported) reply.error().code = ErrorCode::unavailable;
     return reply;
   }

@@ -1,8 +1,11 @@
-// The invalidation log of several hosts: a hash and a stream in Redis, which one script appends to and polls.
+// The invalidation log for several hosts. It consists of a hash and a stream in Redis, and one Lua script does all
+// appends and polls.
 //
-// The keys are PREFIX:log:{TREE} and PREFIX:log:{TREE}:entries. They have one hash tag, so standalone servers, Sentinel
-// and Cluster need no separate code. A log's ID ends with the server's replication ID. A restart, a promotion, a slot
-// migration or the loss of the hash therefore loses the log, even if a replica has a copy of the keys.
+// The keys are PREFIX:log:{TREE} and PREFIX:log:{TREE}:entries. Both have the same hash tag, so Redis Cluster stores
+// them on one server, and the same code works for standalone servers, Sentinel and Cluster.
+// A log's ID ends with the server's replication ID. The log therefore counts as lost after a restart, the promotion of
+// a replica or a slot migration, even if the new server has a copy of the keys, because that copy may lack the latest
+// entries. The log is also lost if its hash is deleted.
 // Thread safety: the function and the log that it returns may be used from any thread.
 #pragma once
 
@@ -20,9 +23,9 @@ class RedisClient;
 
 inline constexpr int64_t kRedisLogTimeoutMs = 1'000;
 
-// Opens the tree's log `id`. With `id` empty, returns the server's current log and creates one if needed.
-// `key_prefix` is RedisConfig::key_prefix. `timeout_ms` limits each request of the log, so that a caller with a distant
-// deadline notices a silent server.
+// Opens the tree's log with the ID `id`. If `id` is empty, opens the server's current log for the tree, and creates a
+// log if there is none. `key_prefix` is RedisConfig::key_prefix. `timeout_ms` limits each request to the log, so that a
+// caller with a distant deadline still notices a server that does not answer.
 // Errors: not_found (the server does not have `id`), not_supported (scripts cannot read the replication ID with INFO;
 // the message names the remedies), timeout, unavailable (also if the server rejects the script for another reason).
 Result<std::shared_ptr<InvalidationLog>> open_redis_log(std::shared_ptr<redis::RedisClient> client,

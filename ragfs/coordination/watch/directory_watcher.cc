@@ -15,12 +15,16 @@
 
 namespace ragfs {
 
-// An event is always in the kernel's queue, or `is_handling_` is set, or on_change has seen it. It passes through these
-// states in this order, and is_idle() tests them in the same order, so it cannot miss an event. A caller that finds one
-// waits for a round of the thread that began after its call.
+// The watcher's thread works in "rounds". Each round is one iteration of run(), which reads the queued events and
+// passes the changes to on_change.
 //
-// One write causes about ten events, mostly of its lock file and its temporary file. After a round with events, further
-// ones therefore do not wake the thread for kBatchMs. No reader waits for that, because catch_up() starts a round.
+// An event passes through three states: it is in the kernel's queue, then the thread is handling it (`is_handling_` is
+// set), and then on_change has seen it. is_idle() tests the states in the same order, so it cannot miss an event. If
+// catch_up() finds an unfinished event, it waits for a round that began after its call.
+//
+// One write causes about ten events, mostly for its lock file and its temporary file. To handle them together, new
+// events do not wake the thread for kBatchMs after a round that had events. This delays no reader, because catch_up()
+// starts a round at once.
 class DirectoryWatcher::Impl {
  public:
   Impl(std::string root, WatchHandlers handlers, WatchOptions options)
@@ -67,15 +71,19 @@ class DirectoryWatcher::Impl {
  private:
   static constexpr uint64_t kNothingDeferred = UINT64_MAX;
   static constexpr size_t kFirstScanDirectories = 1'000;
-  static constexpr size_t kScanStepDirectories = 250;  // events wait meanwhile
+  // The number of directories that one round scans. It is small, because no events are handled during the scan.
+  static constexpr size_t kScanStepDirectories = 250;
   static constexpr size_t kMaxDeferredChanges = 16'384;
   static constexpr size_t kMaxUnmergedChanges = 64;
   static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced.";
-  // No event reports a new mount, the move of an unreadable ancestor, or the removal of a directory that is still open.
+  // The thread checks at this interval that the root is still at its path, because inotify does not report a new mount,
+  // the move of an unreadable ancestor, or the removal of a directory that is still open.
   static constexpr int kRootCheckMs = 500;
-  // Less than a program needs to fill the kernel's queue, which has 16,384 events by default.
+  // How long the thread lets events accumulate. A program cannot fill the kernel's queue, which holds 16,384 events by
+  // default, in this time.
   static constexpr int kBatchMs = 30;
-  // A round normally takes microseconds, which is less than handing a non-blocking call to another thread.
+  // How long try_catch_up() waits for a round. A round normally takes microseconds, so waiting for it is faster than
+  // handing the non-blocking call to another thread.
   static constexpr int64_t kTryCatchUpMs = 1;
 
   uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
@@ -95,13 +103,16 @@ class DirectoryWatcher::Impl {
   void set_state(std::string reason, StartupPhase startup = StartupPhase::none) {
     if (state_ == reason) return;
     state_ = reason;
-    // Callers of catch_up() must wait whenever the handler's owner may rely on events.
+    // Set is_watching_ before on_state reports that everything is watched, and clear it only after on_state has
+    // received a failure. catch_up() waits only while the flag is set, and it must wait whenever the cache may be
+    // relying on events.
     if (state_->empty()) is_watching_ = true;
     handlers_.on_state(std::move(reason), startup);
     is_watching_ = state_->empty();
   }
 
-  // A retry keeps the reason of the failure until it has succeeded.
+  // Reports that the scan is still running. During a retry after a failure, the reason of that failure stays in place
+  // until the scan has succeeded.
   void report_incomplete() {
     if (state_.value_or("").empty()) {
       set_state(fmt::format("the directories of {} are being scanned for watching", root_),
@@ -158,7 +169,8 @@ class DirectoryWatcher::Impl {
     set_state("");
   }
 
-  // Passes either the changes of directories or those of files to on_change. Keeps those that the handler defers.
+  // Passes the changes of directories to on_change if `directories` is true, and otherwise the changes of files. The
+  // changes that on_change defers, by returning false, stay in changes_.
   void deliver(bool directories) {
     std::erase_if(changes_, [&](const auto& change) {
       return (change.second >= WatchHandlers::Change::directory) == directories &&
@@ -166,7 +178,9 @@ class DirectoryWatcher::Impl {
     });
   }
 
-  // on_change has seen each of these changes once, so it already knows which directories have moved.
+  // If many changes are deferred, replaces all those below a busy directory by one `directory_attributes` change of
+  // that directory. The new change need not say that directories have moved, because on_change has already seen each
+  // original change once.
   void merge_deferred() {
     if (changes_.size() <= kMaxUnmergedChanges || !handlers_.busy_directory) return;
     ChangeSet merged;
@@ -186,12 +200,15 @@ class DirectoryWatcher::Impl {
       return start();
     }
     const bool may_have_moved = tree_->take_ancestor_event();
-    if (may_have_moved) tree_->watch_ancestors(root_);  // a link may be a new one
-    // Many rounds find only the events of lock files and temporary files, or none.
+    // Watch the ancestors again, because a symlink on the root's path may have been replaced by a new symlink.
+    if (may_have_moved) tree_->watch_ancestors(root_);
+    // Skip the check of the root in most rounds that have nothing to report. Such rounds are frequent: they find no
+    // events, or only those of lock files and temporary files.
     const bool needs_root = is_requested || may_have_moved || !changes_.empty() || root_check_at_.expired();
     if (needs_root && !check_root()) return;
     const uint64_t position = changes_.empty() ? 0 : log_position();
-    // A directory is reported after it is watched, or else a change between the report and the watch would be missed.
+    // Report a changed directory only after scan() has added its watch. Otherwise, a change inside it between the
+    // report and the watch would be missed.
     deliver(false);
     scan(kScanStepDirectories);
     deliver(true);
@@ -200,7 +217,8 @@ class DirectoryWatcher::Impl {
   }
 
   int wait_ms() const {
-    if (tree_ == nullptr && !wakeup_) return kRootCheckMs;  // only a timeout notices the destructor
+    // Without the eventfd, the destructor cannot wake the thread, so the thread must wake regularly to check stopping_.
+    if (tree_ == nullptr && !wakeup_) return kRootCheckMs;
     if (tree_ == nullptr) return static_cast<int>(retry_at_.remaining_ns() / kNsPerMs) + 1;
     if (!tree_->is_complete()) return 0;
     return is_batching_ ? kBatchMs : static_cast<int>(root_check_at_.remaining_ns() / kNsPerMs) + 1;
@@ -228,7 +246,8 @@ class DirectoryWatcher::Impl {
       {
         const MutexLock lock(mutex_);
         answered_ = requests;
-        // A requested round always accesses the disk, so it shows whether that is fast again.
+        // Let try_catch_up() wait again once a requested round was fast. Only a requested round counts, because it
+        // always accesses the disk, and thus shows whether the disk is fast again.
         if (is_requested && !slow_at.expired()) is_overdue_ = false;
       }
       round_ended_.notify_all();
@@ -239,26 +258,30 @@ class DirectoryWatcher::Impl {
   const WatchHandlers handlers_;
   const WatchOptions options_;
   OwnedFd wakeup_;
-  OwnedFd events_;  // a copy of the present inotify descriptor, whose number never changes
+  // A duplicate of the current inotify descriptor. Its number stays the same when the inotify instance is replaced, so
+  // other threads can use it without a lock.
+  OwnedFd events_;
   std::atomic<bool> stopping_{false};
   std::atomic<bool> is_watching_{false};
   std::atomic<bool> is_handling_{false};
-  std::atomic<bool> is_overdue_{false};                  // catch_up() has timed out since the last fast round
-  std::atomic<uint64_t> deferred_at_{kNothingDeferred};  // log_position() before the last delivery
-  std::atomic<uint64_t> requests_{0};                    // of catch_up()
+  std::atomic<bool> is_overdue_{false};  // True if catch_up() has timed out since the last fast round.
+  // If changes are deferred, the value of log_position() just before on_change last saw them.
+  std::atomic<uint64_t> deferred_at_{kNothingDeferred};
+  std::atomic<uint64_t> requests_{0};  // Counts the rounds that catch_up() has requested.
   Mutex mutex_;
   CondVar round_ended_;
   uint64_t answered_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // Only the thread uses these, once it has started.
+  // Once the watcher's thread has started, only that thread uses the following members.
   OwnedFd root_fd_;
   struct stat root_status_ = {};
-  bool is_batching_ = false;           // the last round had events, or has deferred some
+  bool is_batching_ = false;           // True if the last round had events, or has deferred changes.
   std::unique_ptr<WatchedTree> tree_;  // nullptr after a failure
-  ChangeSet changes_;                  // not yet accepted by the handler
+  ChangeSet changes_;                  // The changes that on_change has not accepted yet.
   std::optional<std::string> state_;
   Deadline retry_at_;
   Deadline root_check_at_;
-  Thread thread_;  // blocks in poll(), so a simulation cannot use a watcher
+  // This thread blocks in poll(), so the simulated scheduler of the tests cannot run a watcher.
+  Thread thread_;
 };
 
 DirectoryWatcher::DirectoryWatcher(std::string root, WatchHandlers handlers, WatchOptions options)

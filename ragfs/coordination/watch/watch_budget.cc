@@ -11,7 +11,9 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWatchesPerBlock = 256;
-constexpr off_t kFirstInstanceByte = off_t{1} << 32;  // the bytes below stand for blocks
+// Each byte of the file from this offset on stands for one inotify instance. Each byte before it stands for a block of
+// kWatchesPerBlock watches.
+constexpr off_t kFirstInstanceByte = off_t{1} << 32;
 
 size_t read_limit(const WatchLimits& limits, std::string_view name, size_t kernel_default) {
   size_t value = 0;

@@ -1,7 +1,8 @@
 // WatchBudget: one watcher's share of the inotify limits of its user.
 //
-// All RAGFS processes of a user take at most half of the instances and half of the watches, so that editors and other
-// programs keep working. A share is a set of locked bytes of one empty file, so it ends with its process.
+// All RAGFS processes of a user together take at most half of the inotify instances and half of the watches, so that
+// editors and other programs keep working. A watcher reserves its share by locking bytes of one empty file that these
+// processes share. The kernel therefore releases the share when the process ends.
 // Thread safety: not thread-safe.
 #pragma once
 
@@ -21,16 +22,16 @@ struct WatchLimits {
 
 class WatchBudget {
  public:
-  // If the file cannot be used, the budget limits only this watcher.
+  // If the shared file cannot be opened, the budget applies the limits to this watcher alone.
   explicit WatchBudget(const WatchLimits& limits);
 
-  // Errors: full (the message names the limit to raise).
+  // Reserves one inotify instance. Errors: full (the message names the limit to raise).
   Result<void> reserve_instance();
-  // Makes the share at least `count` watches. Errors: full.
+  // Grows this watcher's share to at least `count` watches. Errors: full.
   Result<void> reserve_watches(size_t count);
 
  private:
-  // Locks one more of the `count` bytes from `first` on.
+  // Locks one free byte among the `count` bytes that start at `first`. Returns false if none is free.
   bool lock_byte(off_t first, size_t count);
 
   const size_t max_instances_;

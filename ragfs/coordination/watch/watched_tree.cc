@@ -17,12 +17,13 @@
 namespace ragfs {
 namespace {
 
-// IN_CLOSE_WRITE is the only sign of a write through mmap().
+// IN_CLOSE_WRITE is included because it is the only event that a write through mmap() causes.
 constexpr uint32_t kWatchedEvents = IN_CREATE | IN_DELETE | IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_MOVED_FROM |
                                     IN_MOVED_TO | IN_MOVE_SELF | IN_EXCL_UNLINK;
 constexpr size_t kBufferBytes = 32 * 1024;
 
-// The names of ragfs/backends/local/temp_files.h, which no path can refer to. "x" is a hexadecimal digit.
+// Recognizes the temporary files of ragfs/backends/local/temp_files.h. Their events can be ignored, because no RAGFS
+// path can refer to such a name. In the pattern, "x" stands for a hexadecimal digit.
 bool is_temp_file_name(std::string_view name) {
   constexpr std::string_view kPattern = ".ragfs-tmp-xxxxxxxx-xxxxxxxx-xxxxxxxxxxxxxxxx";
   return std::ranges::equal(name, kPattern, [](char actual, char expected) {
@@ -30,7 +31,8 @@ bool is_temp_file_name(std::string_view name) {
   });
 }
 
-// The next event of a file may never come. Forgetting a file costs at most one cache miss.
+// Remembers `file` until its next event. That event may never come, so the set is cleared when it is full. Forgetting a
+// file costs at most one cache miss.
 template <typename T>
 void await_next_event(std::set<T>& files, const T& file) {
   constexpr size_t kMaxFiles = 1024;
@@ -76,7 +78,8 @@ void WatchedTree::watch_ancestors(const std::string& path) {
   std::error_code error;
   for (std::filesystem::path at : {std::filesystem::path(path), std::filesystem::canonical(path, error)}) {
     for (; at.has_relative_path(); at = at.parent_path()) {
-      // IN_DELETE_SELF waits for the last user of a link, but its link count changes at once.
+      // For a symlink, watch IN_ATTRIB to detect its removal. The link count changes at once, while IN_DELETE_SELF is
+      // sent only after the last user has released the symlink.
       const uint32_t removal = has_type(AT_FDCWD, at.c_str(), S_IFLNK) ? IN_ATTRIB : IN_DELETE_SELF;
       ::inotify_add_watch(inotify_.get(), at.c_str(), IN_MOVE_SELF | removal | IN_DONT_FOLLOW | IN_MASK_ADD);
     }
@@ -87,7 +90,8 @@ Result<void> WatchedTree::scan(size_t max_directories) {
   for (size_t count = 0; count < max_directories && !unscanned_.empty(); ++count) {
     const Path path = std::move(unscanned_.front());
     unscanned_.pop_front();
-    // The parent may have been removed since. If it exists again, its own scan finds this directory.
+    // Skip a directory whose parent is no longer watched, because the parent was removed in the meantime. If the parent
+    // is created again, the parent's scan finds this directory again.
     if (!path.view().is_root() && !watches_.contains(std::string(path.view().parent().text()))) continue;
     RAGFS_RETURN_IF_ERROR(scan_directory(path));
   }
@@ -100,8 +104,8 @@ Result<void> WatchedTree::scan_directory(const Path& path) {
                    ::openat(root_fd_, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   if (!fd) {
     const int error = errno;
-    // The parent's watch reports the change of a directory that is gone. Nothing is read from one that cannot be
-    // entered.
+    // Two errors are harmless. If the directory is gone, the parent's watch reports that. If this process may not enter
+    // the directory, it cannot read or cache any file in it, so the directory needs no watch.
     const bool harmless = error == ENOENT || error == ENOTDIR || error == ELOOP ||
                           (error == EACCES && ::faccessat(root_fd_, name.c_str(), X_OK, AT_EACCESS) != 0);
     if (harmless && !path.view().is_root()) return {};
@@ -118,7 +122,8 @@ Result<void> WatchedTree::scan_directory(const Path& path) {
 
 Result<void> WatchedTree::add_watch(const Path& path, int fd) {
   RAGFS_RETURN_IF_ERROR(budget_.reserve_watches(watches_.size() + 1));
-  // inotify accepts only a path. This one names the directory that is listed next, even if it is being moved.
+  // inotify accepts only a path, and no descriptor. Use the descriptor's path in /proc, so that the watch is on the
+  // same directory that is listed next, even if that directory is being moved.
   const std::string link = fmt::format("/proc/self/fd/{}", fd);
   const int watch = ::inotify_add_watch(inotify_.get(), link.c_str(), kWatchedEvents);
   if (watch < 0) {
@@ -177,7 +182,8 @@ WatchHandlers::Change WatchedTree::change_of_file(const Path& path, const inotif
     return Change::renamed_into_place;
   }
   if ((event.mask & IN_CLOSE_WRITE) == 0) return Change::file;
-  // The close by RAGFS is still reported, because the kernel merges it with an equal event that follows.
+  // If this is the close that follows a rename by RAGFS, report it as that rename. It cannot be dropped, because the
+  // kernel merges consecutive equal events, so it may also stand for a close by another program.
   return awaited_close ? Change::renamed_into_place : Change::closed;
 }
 
@@ -186,8 +192,9 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
   using Change = WatchHandlers::Change;
   const uint32_t mask = event.mask;
   if (name.empty()) {
-    // The event concerns the watched directory itself. Only the root has no parent that reports it too.
-    if (directory.view().is_root()) has_ancestor_event_ = true;  // it may have moved
+    // The event concerns the watched directory itself. Handle it only for the root, because for any other directory,
+    // the parent's watch reports the same change.
+    if (directory.view().is_root()) has_ancestor_event_ = true;  // The root may have moved.
     if (directory.view().is_root() && (mask & IN_ATTRIB) != 0) {
       unscanned_.push_back(directory);
       changes.emplace(directory, Change::directory_attributes);
@@ -200,12 +207,13 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
   const Result<Path> path = Path::join(directory, name);
   if (!path) return;
   if (is_directory) {
-    // The name may refer to a directory even after it was moved away, as with RENAME_EXCHANGE. New permissions may make
-    // more directories readable.
+    // Scan the path again after every event except a deletion. Even after a directory was moved away, its name may
+    // refer to another directory, as with RENAME_EXCHANGE. After IN_ATTRIB, new permissions may make more directories
+    // readable.
     if ((mask & IN_ATTRIB) == 0) remove_subtree(*path);
     if ((mask & IN_DELETE) == 0) unscanned_.push_back(*path);
   }
-  // A new symlink can make paths below it exist.
+  // Report a new symlink like a directory, because paths below the symlink may now exist.
   const bool is_new_link = !is_directory && (mask & (IN_CREATE | IN_MOVED_TO)) != 0 &&
                            has_type(root_fd_, relative_name(*path).c_str(), S_IFLNK);
   const Change directory_change = (mask & IN_ATTRIB) != 0 ? Change::directory_attributes : Change::directory;
@@ -223,7 +231,8 @@ bool WatchedTree::read_events(int queued_bytes, ChangeSet& changes) {
 }
 
 bool WatchedTree::handle_events(std::string_view records, ChangeSet& changes) {
-  std::vector<Path> directories;  // a copy, because an event can remove watches
+  // The paths of an event's watch are copied into this vector, because handling the event can remove them from paths_.
+  std::vector<Path> directories;
   for (const char* record = records.data(); record < records.data() + records.size();) {
     inotify_event event;
     std::memcpy(&event, record, sizeof event);

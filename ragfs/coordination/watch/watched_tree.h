@@ -20,23 +20,27 @@ namespace ragfs {
 
 using ChangeSet = std::set<std::pair<Path, WatchHandlers::Change>>;
 
-// Returns the size of the events that wait in an inotify instance; 0 for another kind of descriptor.
+// Returns the size in bytes of the events that are queued in the inotify instance `fd`. Returns 0 for another kind of
+// descriptor.
 int queued_event_bytes(int fd);
 
 class WatchedTree {
  public:
-  // Watches nothing before scan(). `root_fd` must outlive the result. Errors: full (a limit), system errors.
+  // Creates the inotify instance. Nothing is watched until scan() is called. `root_fd` must outlive the result.
+  // Errors: full (an inotify limit is reached), system errors.
   static Result<std::unique_ptr<WatchedTree>> open(int root_fd, const WatchLimits& limits);
 
-  // Readable while events are waiting.
+  // The inotify descriptor, which is readable while events are queued.
   int fd() const { return inotify_.get(); }
   // False if a directory is still to be scanned.
   bool is_complete() const { return unscanned_.empty(); }
-  // Watches and lists up to `max_directories`. Errors: full (a limit), not_supported (the file system), system errors.
+  // Watches and lists up to `max_directories` of the directories that are not scanned yet.
+  // Errors: full (an inotify limit is reached), not_supported (the file system does not report changes), system errors.
   Result<void> scan(size_t max_directories);
-  // Makes a move or removal of the host path `path` or of its ancestors cause an event, as far as they are readable.
+  // Watches the local path `path` and its ancestors, so that moving or removing any of them causes an event.
+  // Directories that this process cannot read are skipped.
   void watch_ancestors(const std::string& path);
-  // Whether such an event may have been read since the last call.
+  // Whether an event for the root or for one of its ancestors may have been read since the last call.
   bool take_ancestor_event() { return std::exchange(has_ancestor_event_, false); }
   // Adds the waiting events to `changes`, without blocking. Returns false if events were lost.
   // `queued_bytes` is a result of queued_event_bytes().
@@ -58,12 +62,16 @@ class WatchedTree {
   OwnedFd inotify_;
   ForkGuard fork_guard_;
   bool has_ancestor_event_ = false;
-  std::deque<Path> unscanned_{Path()};  // the budget also limits its length
-  std::map<std::string, int> watches_;  // by path
-  // A watch has several paths with bind mounts, and while the event of a move is waiting.
+  // The directories that are still to be scanned. budget_ also limits the length of this queue.
+  std::deque<Path> unscanned_{Path()};
+  std::map<std::string, int> watches_;  // The watch descriptor of each path.
+  // The paths of each watch descriptor. One watched directory can have several paths: with bind mounts, or after a move
+  // whose event has not been handled yet.
   std::unordered_multimap<int, Path> paths_;
-  // RAGFS renames a temporary file into place, and then closes it. These follow such files from event to event.
-  std::set<uint32_t> moved_temp_files_;  // by the cookie of the rename
+  // RAGFS writes a file by renaming a temporary file into place, and closes the file afterwards. These two sets track
+  // such a file through its events, so that the close is not reported as a write by another program.
+  std::set<uint32_t> moved_temp_files_;  // The inotify cookies of renames whose IN_MOVED_TO is still to come.
+  // The files that were renamed into place, and whose close is still to come.
   std::set<Path> unclosed_files_;
 };
 
