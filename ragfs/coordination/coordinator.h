@@ -84,8 +84,8 @@ class Coordinator {
   Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions options);
   ~Coordinator();
 
-  // Whether this node holds all its leases, so that a read that has already started may rely on view(). Takes no lock
-  // and makes no system call.
+  // Whether a read that has already started may rely on view(). That requires valid leases, an up-to-date floor, and a
+  // mode other than `revalidate`. Takes no lock and makes no system call.
   bool is_current() const noexcept;
   // Like is_current(), but if the log is a ring in shared memory, first applies the ring's new entries to the view.
   // Never waits for a disk, a server or another process.

@@ -122,8 +122,9 @@ void IntentLock::forbid(uint64_t state) {
 
 bool IntentLock::is_forbidden(uint64_t state) const {
   if (log() == nullptr) return false;
-  // holders_of() returns nullopt after a change of the epoch. Returning false is then safe, because confirm() either
-  // fails or takes the lock again, which waits for the kept locks of the earlier epoch.
+  // holders_of() returns nullopt after a change of the epoch. Returning false is then safe, because the caller's
+  // request must still pass confirm(). That call either fails, or takes the lock again and first waits for the kept
+  // locks of the earlier epoch.
   const std::optional<std::vector<uint64_t>> holders = holders_of({forbidding_object(state)});
   return holders && !holders->empty();
 }
@@ -166,8 +167,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   if (!exchange(&kept)) return expiry;
   if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;
 
-  // The lock is in a ring, which is freed when the last process of its host exits, and which other hosts do not see. So
-  // either the caller waits for the expiry now, or this process keeps the ring open until then.
+  // The lock is in a ring or in the lock log, so a later writer may miss it: a ring is freed when its last process
+  // exits, and other hosts may use another log. The caller therefore waits for the lock's expiry, unless the wait can
+  // be deferred. In that case, this process keeps the ring open until the expiry.
   if (wait == Wait::by_caller || !can_defer_wait()) return expiry;
   announcer_.follower().deferred_wait().stay_until(expiry);
   return at_once;

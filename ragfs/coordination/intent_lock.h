@@ -181,7 +181,8 @@ class IntentLock {
   bool has_been_exclusive_ = false;
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
-  // One object for each call of forbid(), up to a limit. The kept intent names them in addition to changed_.
+  // One object for each call of forbid(), up to a limit. A lock that is kept as a shared lock names them in addition to
+  // changed_.
   std::vector<ObjectId> forbidden_;
   Wait backend_wait_ = Wait::deferred;  // Wait::by_caller after refuse_deferred_wait().
 };

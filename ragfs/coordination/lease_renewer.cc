@@ -102,7 +102,7 @@ void LeaseRenewer::tick() {
   bool is_leased = true;
   bool has_log = false;
   // Hold the session only inside this block, and not during the renewal below. The renewal may start a new session,
-  // which would take the presence locks of the old session for those of a foreign process.
+  // which would mistake the presence locks of the old session for those of a foreign process.
   if (const std::shared_ptr<LogSession> session = follower_.session()) {
     has_log = session->grant.log != nullptr;
     is_gone = is_gone || (has_log && session->grant.log->is_replaced());
@@ -125,8 +125,9 @@ void LeaseRenewer::request_epoch_renewal() {
 Deadline LeaseRenewer::renew_epoch() {
   epochs_.renew_in_background();
   is_renewing_epoch_ = false;
-  // If the epoch has changed, let the thread of task_ join the new log. That thread may still hold the previous
-  // session, whose presence locks would look foreign to a probe from this thread.
+  // After a change of the epoch, leave the first probe and the new floor to the thread of task_. That thread may still
+  // hold the previous session in tick(), and a probe from here would mistake that session's presence locks for those of
+  // a foreign process.
   if (follower_.needs_new_floor()) should_catch_up_ = true;
   (void)task_.wake();
   return Deadline::never();
@@ -134,8 +135,8 @@ Deadline LeaseRenewer::renew_epoch() {
 
 bool LeaseRenewer::stays_current() const {
   if (!options_.caches) return false;
-  // A node in the mode `revalidate` keeps probing and polling even if it is idle. Its readers do not retry, so only
-  // this thread can end that mode.
+  // A node in the mode `revalidate` keeps probing and polling even if it is idle. Its readers neither probe nor
+  // poll, so the node depends on this thread to get its leases back.
   return consecutive_slow_probes_ < kMaxSlowProbes || !recently_used_until_.expired() || follower_.is_blocked();
 }
 

@@ -90,8 +90,8 @@ class LogView {
  private:
   static constexpr uint64_t kNoPosition = UINT64_MAX;  // Greater than the position of every stamp.
 
-  // Summarizes all objects of one kind, so that most lookups need not read the table of records. The two kinds are
-  // files and listings, and subtrees.
+  // Summarizes all objects of one kind, so that most lookups need not read the table of records. Files and listings
+  // are one kind, and subtrees are the other.
   struct Summary {
     uint64_t highest_record = 0;
     size_t open_objects = 0;

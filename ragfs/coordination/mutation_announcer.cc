@@ -48,8 +48,8 @@ Deadline after_read_lease(const LogSession& session) {
 }
 
 std::unexpected<Error> not_announced(const Error& cause) {
-  // Do not pass on an error such as not_found. Here it means a lost log or a missing bucket, but the caller would take
-  // it for a missing path.
+  // Do not pass on an error such as not_found. Here it means a lost log or a missing bucket, but the caller would
+  // mistake it for a missing path.
   const ErrorCode code = is_absence(cause.code) ? ErrorCode::unavailable : cause.code;
   return fail(code, "nothing was changed, because other processes cannot be notified: " + cause.message,
               cause.sys_errno);

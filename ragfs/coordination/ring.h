@@ -26,8 +26,8 @@ struct Ring {
   static constexpr uint64_t kWords = 131'072;
   // An entry starts with two words: `kind | count << 32`, where `count` is the number of objects, and the entry's ID.
   static constexpr uint64_t kEntryHeaderWords = 2;
-  // A node that is more than this many words behind the head gets a gap instead of the entries. The limit is one entry
-  // of the maximum size below kWords, because a killed process may have overwritten that many of the oldest words
+  // A node that is more than this many words behind the head gets a gap instead of the entries. The limit is kWords
+  // minus the size of the largest entry, because a killed process may have written such an entry over the oldest words
   // without moving the head.
   static constexpr uint64_t kMaxLagWords = kWords - kEntryHeaderWords - kMaxLogObjects;
   // `head` is set to this value when the ring is found to be corrupt. No view has this position, so every node sees

@@ -76,8 +76,8 @@ bool name_same_log(const EpochRecord& a, const EpochRecord& b) {
 }
 
 // Returns a copy of `record` for a change within the same epoch. It increments the time, so that the new record never
-// has the bytes of an earlier record. Equal bytes could have an equal version, and other nodes would then miss the
-// change.
+// has the bytes, and thus the version, of an earlier record. Otherwise, if a challenge were cleared and set again
+// between two reads by one node, that node would conclude that the challenge had not been answered.
 EpochRecord amended(EpochRecord record) {
   ++record.changed_at_unix_s;
   return record;
@@ -288,8 +288,8 @@ class RecordLogSource final : public LogSource {
 
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
     if (!grant.may_write) return propose_replacement(current, need, failures, deadline);
-    // Challenges are normally answered by the background thread. A short-lived command exits before that thread would
-    // run, so it answers during its write.
+    // Challenges are normally answered by the background thread. A short-lived command may exit before that thread
+    // does so, and therefore answers during its write.
     const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
     if (need == LogNeed::background || answers) return propose_as_user(current, failures, deadline);
     return std::nullopt;
@@ -325,8 +325,8 @@ class RecordLogSource final : public LogSource {
 
     own_log_failed_ = logs_.is_redis_down(current);
     if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
-    // Count this change as a failure, with two exceptions. A lost log only means that Redis has restarted. A
-    // short-lived command exits soon, so the next writer can simply replace the command's log.
+    // Count this change as a failure, with two exceptions. A lost log, as after a restart of Redis, does not show that
+    // the writers disagree. A short-lived command exits soon, so the next writer can simply replace the command's log.
     EpochRecord next = new_record(is_lost || options_.is_short_lived ? failures : std::min(failures + 1, kMaxFailures));
     // Name this node's own log only if there was no earlier failure, or if the previous log was lost. After a second
     // failure, the writers probably cannot use each other's logs, so the new record names no log.
@@ -356,7 +356,7 @@ class RecordLogSource final : public LogSource {
   // configured with another read lease than the record has.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
     // A challenge of this host's ring means that another host needs a log too. If this node has a Redis, it does not
-    // defend the ring: it leaves the challenge in place, and later proposes the Redis log, which both hosts can use.
+    // defend the ring: it leaves the challenge in place, and later proposes the Redis log, which hosts can share.
     if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
     }
@@ -387,8 +387,8 @@ class RecordLogSource final : public LogSource {
     }
     if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
     const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
-    // A writer stores its claim if the record has another claim. The first write of a process stores it even if the
-    // record has the same claim, so that a series of short-lived commands shows that it is still running.
+    // A writer stores its claim if the record has another claim. If a write has just formed the claim, it stores the
+    // claim even if the record already has it. Other nodes thus see that short-lived commands with this log still run.
     if (is_writer() && (!is_own || !is_background)) {
       if (is_background && !is_unchanged_for(kRetryClaimNs)) return std::nullopt;
       has_amended_ = true;

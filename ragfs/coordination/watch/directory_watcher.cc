@@ -71,7 +71,7 @@ class DirectoryWatcher::Impl {
  private:
   static constexpr uint64_t kNothingDeferred = UINT64_MAX;
   static constexpr size_t kFirstScanDirectories = 1'000;
-  // The number of directories that one round scans. It is small, because no events are handled during the scan.
+  // The most directories that one round scans. The limit is small, because no events are handled during the scan.
   static constexpr size_t kScanStepDirectories = 250;
   static constexpr size_t kMaxDeferredChanges = 16'384;
   static constexpr size_t kMaxUnmergedChanges = 64;
