@@ -29,7 +29,8 @@ CacheCore::CacheCore(CacheCoreConfig config, std::shared_ptr<CacheProvider> prov
       writer_(config_.failure_mode, clock_, tiers_, worker_, counters_),
       read_executor_(config_.batch_width),
       fork_guard_([this] {
-        if (!in_child_.exchange(true)) backends_.abandon_in_child();  // the guard also runs in grandchildren
+        // Abandon the parent's state only once. The guard runs again in a grandchild if the child calls fork() too.
+        if (!in_child_.exchange(true)) backends_.abandon_in_child();
       }) {
   if (config_.prefetch.enabled || config_.warm_on_start) {
     prefetch_executor_ = std::make_unique<PrefetchExecutor>(config_.prefetch, clock);
@@ -44,7 +45,7 @@ Result<void> CacheCore::flush(Deadline deadline) {
       result = std::move(committed);
     }
   }
-  tiers_.clear_near();  // only frees memory
+  tiers_.clear_near();  // The commits have invalidated these entries already, so this only frees memory.
   return result;
 }
 

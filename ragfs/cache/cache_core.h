@@ -1,13 +1,17 @@
-// CacheCore: creates and owns the parts that all cached mounts of one namespace share within a process.
+// CacheCore: creates and owns the parts of the cache that all cached mounts of one ProcessCache share.
 //
-// Each part uses only parts that are declared before it.
-//   BackendRegistry       the state of each backend identity, with the Coordinator of its invalidation log
-//   CacheReader           looks up entries and validates them with that log
-//   FillCoordinator       reads the backend after a miss and stores the result
-//   CacheWriter           stores and deletes entries after a Mutation
-//   InvalidationWorker    retries failed deletes and sweeps the provider
-// Thread-safety: all methods may be called from any thread. A child of fork() needs a CacheCore of its own. It must
-// neither use nor destroy an inherited one, or its mounts, except to call in_child().
+// Lifetime: the ProcessCache creates it when it opens, and destroys it in its destructor. Each CachedFileSystem holds a
+// shared pointer to the CacheCore, so the CacheCore outlives its mounts.
+//
+// These are the main parts. Each part uses only parts that are declared before it.
+// - BackendRegistry holds the state of each backend identity, including the Coordinator of its invalidation log.
+// - CacheReader looks up entries and validates them against that log.
+// - FillCoordinator reads the backend after a miss and stores the result.
+// - InvalidationWorker retries failed deletes and removes invalid entries from the provider.
+// - CacheWriter stores and deletes entries after a Mutation.
+//
+// Thread-safety: all methods may be called from any thread. A child of fork() needs a CacheCore of its own. The child
+// must neither use nor destroy the inherited CacheCore or its mounts, except to call in_child().
 #pragma once
 
 #include <atomic>
@@ -29,15 +33,17 @@ namespace ragfs {
 
 class CacheCore {
  public:
-  // `config` must be valid. `clock` must outlive the CacheCore. `near`: the memory for a near cache in front of a
-  // remote provider, or nullptr. All calls must have returned before the CacheCore is destroyed.
+  // `config` must be valid, and `clock` must outlive the CacheCore. `near` is the storage for a near cache, which keeps
+  // copies of a remote provider's entries in this process's memory; it is nullptr if there is no near cache. All calls
+  // must have returned before the CacheCore is destroyed.
   CacheCore(CacheCoreConfig config, std::shared_ptr<CacheProvider> provider, const Clock& clock = Clock::system(),
             std::shared_ptr<CacheProvider> near = nullptr);
   CacheCore(const CacheCore&) = delete;
   CacheCore& operator=(const CacheCore&) = delete;
 
-  // Invalidates every entry of the mounted backends, in all processes, by committing the root of each.
-  // Errors: timeout, unavailable, cache_not_updated; the other backends are still invalidated.
+  // Invalidates every entry of the mounted backends, in all processes. For each backend, it appends a commit for the
+  // root directory's subtree to the invalidation log.
+  // Errors: timeout, unavailable, cache_not_updated. If one backend fails, the other backends are still invalidated.
   Result<void> flush(Deadline deadline = Deadline::never());
 
   const CacheCoreConfig& config() const { return config_; }
@@ -69,7 +75,8 @@ class CacheCore {
   NegativeCache negatives_;
   BackendRegistry backends_;
   CacheReader reader_;
-  alignas(64) MutationGate gate_;  // own cache line: mutations write it, and hits read reader_
+  // gate_ starts a new CPU cache line, so that mutations, which write gate_, do not slow down hits, which read reader_.
+  alignas(64) MutationGate gate_;
   FillCoordinator fills_;
   InvalidationWorker worker_;
   CacheWriter writer_;

@@ -1,4 +1,4 @@
-// CacheCoreConfig: the settings that all cached mounts of one namespace share.
+// CacheCoreConfig: the settings of a CacheCore, which apply to all mounts that share it.
 //
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once
@@ -18,20 +18,22 @@ struct CacheCoreConfig {
   std::string name_space = "openviking";
   FailureMode failure_mode = FailureMode::bypass;
   int64_t default_ttl_ms = 0;                 // lifetime of entries; 0 = unlimited
-  int64_t mutation_lock_timeout_ms = 30'000;  // for calls without a deadline
-  size_t max_direct_reads = 256;              // concurrent backend reads outside single-flight; further ones wait
-  size_t batch_width = 8;                     // concurrent backend reads of one batch
+  int64_t mutation_lock_timeout_ms = 30'000;  // see mutation_deadline()
+  // The maximum number of concurrent backend reads that do not use single-flight. Further such reads wait.
+  size_t max_direct_reads = 256;
+  size_t batch_width = 8;  // concurrent backend reads of one batch
   size_t max_negative_entries = 65'536;
   InvalidationConfig invalidation;
   InflightLimits inflight;
   GuardConfig guard;
   PrefetchConfig prefetch;
   bool hot_keys = true;        // track the most frequently read entries
-  bool warm_on_start = false;  // prefetch the hot keys of the previous run
+  bool warm_on_start = false;  // at the start, prefetch the entries that the previous run read most often
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
-  // The limit for a mutation's waits before its backend call.
+  // Returns the deadline for the waits of a mutation before its backend call, such as the wait for its locks. This is
+  // the call's own deadline `of_call`, or `mutation_lock_timeout_ms` from now if the call has no deadline.
   Deadline mutation_deadline(Deadline of_call) const {
     return of_call.is_never() ? Deadline::in_ms(mutation_lock_timeout_ms) : of_call;
   }

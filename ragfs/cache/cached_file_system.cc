@@ -50,15 +50,18 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
 }
 
 CachedFileSystem::~CachedFileSystem() {
-  if (checker_) checker_->stop();  // it and the scanner report to each other
+  // Stop the checker before any member is destroyed, because the checker and the scanner call each other.
+  if (checker_) checker_->stop();
 }
 
 FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
-  // An object store rejects any other mode, even if the directory exists.
+  // For a directory that the cache knows, return already_exists without a backend call. Do that only for the default
+  // mode, because an object store rejects any other mode with a different error, even if the directory exists.
   const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass.cache;
   if (may_skip && reads_.is_known_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
   FlaggedResult<void> made = writes_.mkdir(ctx, path, mode, hints);
-  // The error does not say whether the path is a directory. The stat finds out, for the next call.
+  // The error already_exists does not say whether the path is a directory or a file. Call stat() to get that fact into
+  // the cache, so that the next mkdir() of this path can skip the backend.
   const bool exists = !made && made.error().code == ErrorCode::already_exists;
   if (may_skip && exists && mount_.serves(path, ObjectKind::listing)) (void)reads_.stat(ctx, path);
   return made;
@@ -80,7 +83,8 @@ std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx,
 void CachedFileSystem::discard(PathView file) {
   constexpr int64_t kTimeoutMs = 100;
   if (core_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs))) return;
-  // The file's version would confirm the remaining entry after a mark, but not after a commit.
+  // The delete has failed, so invalidate the entry through the log, with a commit. A mark would not be enough: it only
+  // forces a revalidation, and the file's unchanged version would then confirm the stale entry.
   const ObjectId object = identity().object_id(file, ObjectKind::file);
   auto intent = coordinator().begin({object}, /*covering=*/{}, Deadline::in_ms(kTimeoutMs));
   if (intent) (void)coordinator().commit(*std::move(intent), /*discovered=*/{}, /*may_land_for_ms=*/0, kTimeoutMs);

@@ -1,8 +1,9 @@
 // CachedFileSystem: one mount's backend with the cache in front of it.
 //
 // It returns the same results as the backend, only faster. This class is a facade: it builds the parts of the mount on
-// top of a CacheCore and forwards each call to one of them. A mount whose cache is off is wrapped too, so that
-// its mutations are logged. Control file systems (queuefs, serverinfofs) are never wrapped.
+// top of a CacheCore and forwards each call to one of them. The backend of a mount whose cache is off gets a
+// CachedFileSystem too, so that its mutations reach the invalidation log. Control file systems (queuefs, serverinfofs)
+// never get one.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -32,7 +33,8 @@ class Scanner;
 
 class CachedFileSystem final : public FileSystem {
  public:
-  // `config` must be valid. Joins the invalidation log of the backend, unless another mount has done so.
+  // `config` must be valid. Joins the invalidation log of the backend, unless another mount of the same backend
+  // identity in `core` has already joined it.
   CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CacheCore> core,
                    const MountCacheConfig& config);
   ~CachedFileSystem() override;
@@ -70,7 +72,8 @@ class CachedFileSystem final : public FileSystem {
     return batches_.read_dir_many(ctx, paths);
   }
 
-  // A walk that may use the cache has its own source (tree_walker.h), so only the others need this.
+  // Forwards the call only if it bypasses the cache, and otherwise returns no listings. A traversal that may use the
+  // cache does not need this method, because TreeWalker fetches the listings for it.
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
     if (!ctx.bypass.cache) return std::vector<DirectoryListing>();
@@ -140,8 +143,8 @@ class CachedFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
     return writes_.copy(ctx, from, to);
   }
-  // These two run the items as one mutation. Copies that
-  // depend on each other always run one by one.
+  // write_many() and copy_many() run all items as one mutation. The exception is a batch of copies that depend on each
+  // other, which run one by one.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
@@ -156,7 +159,8 @@ class CachedFileSystem final : public FileSystem {
   }
   Result<Path> resolve(const Context& ctx, PathView path) override { return backend_->resolve(ctx, path); }
 
-  // Turns serving and filling on or off. Mutations are logged either way.
+  // Turns the serving and storing of cache entries on or off. In both states, mutations are appended to the
+  // invalidation log.
   void set_enabled(bool enabled) { mount_.set_enabled(enabled); }
   bool enabled() const { return mount_.enabled(); }
   void on_unmounted() { mount_.on_unmounted(); }
@@ -165,11 +169,13 @@ class CachedFileSystem final : public FileSystem {
   LockFileCache& lock_files() { return lock_files_; }
   Coordinator& coordinator() const { return *identity().coordinator; }
 
-  // See OutsideChanges, WritePath, Verifier and CacheWarmer.
+  // The methods from here to warm_subtree() mostly forward to OutsideChanges, BatchReader, WritePath, Verifier and
+  // CacheWarmer, which document them.
   bool on_outside_change(PathView path, bool is_directory, bool renamed_into_place) {
     return outside_changes_.on_event(path, is_directory, renamed_into_place);
   }
-  // For a file that may have changed without getting a new version.
+  // Removes the cached entry of `file`. Use it if the file may have changed without getting a new version, because a
+  // revalidation would not detect such a change.
   void discard(PathView file);
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void require_revalidation(PathView subtree) { outside_changes_.require_revalidation(subtree); }
@@ -208,9 +214,10 @@ class CachedFileSystem final : public FileSystem {
   KnownLockFiles lock_files_;
   OutsideChanges outside_changes_;
   ReplyChecker replies_;
-  std::unique_ptr<BackgroundChecker> checker_;  // nullptr unless the mount is exclusive or checks access
-  std::unique_ptr<Scanner> scanner_;            // nullptr unless the mount scans
-  std::unique_ptr<Prefetcher> prefetcher_;      // nullptr if prefetching is off
+  // Revalidates entries in the background. nullptr unless MountCacheConfig::exclusive or checks_access is set.
+  std::unique_ptr<BackgroundChecker> checker_;
+  std::unique_ptr<Scanner> scanner_;        // nullptr unless the mount scans
+  std::unique_ptr<Prefetcher> prefetcher_;  // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;
   const std::unique_ptr<BlockReader> blocks_;

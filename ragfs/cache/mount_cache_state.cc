@@ -18,13 +18,16 @@ std::string_view identity_of(const MountCacheConfig& config, const FileSystem& b
 
 int64_t limit_ns(int64_t ms) { return ms > 0 ? ms * kNsPerMs : INT64_MAX; }
 
-// With scans, an earlier limit costs nothing. The margin lets the read that finds a change end within `revalidate_ms`.
+// Returns the age at which an entry needs a revalidation. With scans, that age is 2 % below `revalidate_ms`, so that
+// the read that finds an outside change can finish within `revalidate_ms`. The lower age costs no requests, because a
+// scan confirms the entries earlier anyway.
 int64_t due_age_ns(const MountCacheConfig& config) {
   const int64_t age_ns = config.revalidate_ms * kNsPerMs;
   return Scanner::max_requests(config) > 0 ? age_ns - age_ns / 50 : age_ns;
 }
 
-// A key may need further slots for its directory, and the table needs free slots.
+// Allows four slots for each key that a scan can list. Besides its own slot, a key may need slots for its directory,
+// and the hash table needs free slots.
 size_t max_confirmation_slots(const MountCacheConfig& config) {
   return std::max(Scanner::max_requests(config) * kKeysPerPage * 4, size_t{1} << 18);
 }

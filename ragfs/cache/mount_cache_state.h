@@ -1,4 +1,9 @@
-// MountCacheState: the backend, cache settings and statistics of one cached mount.
+// MountCacheState: holds what the readers and writers of one cached mount share: the backend, the cache settings, the
+// recently confirmed versions and the statistics.
+//
+// Lifetime: it is a member of the mount's CachedFileSystem. It therefore ends after the unmount, or when
+// ReopeningFileSystem replaces that CachedFileSystem. The state that all mounts of the same stored data share is in
+// BackendCacheState instead.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -26,19 +31,26 @@ class BackgroundChecker;
 class ObjectLockSupport;
 
 struct MountCacheConfig {
-  std::string mount_path = "/";  // policy prefixes are resolved against it
-  std::string identity;          // of a local root that was replaced; "" = the backend's own
+  std::string mount_path = "/";  // the path prefixes of `policy` are made relative to this path
+  // The backend identity to use after the root of a local directory was replaced. Empty = the backend's own identity.
+  std::string identity;
   bool enabled = true;
   bool cacheable = true;  // false keeps the cache off, even after set_enabled()
   IdentityUse use;
-  int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
-  bool exclusive = false;                 // they are compared after they were served; see AgePolicy
-  bool is_long_running = true;            // false for a single command, whose memory cache is empty
-  bool cached_grep = false;               // grep reads files through the cache and fills it
-  bool cached_encrypted_grep = true;      // the same for a search with a decoder
-  bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
-  bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
-  std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
+  // The version of an entry that is older than this is compared with the backend's version (a revalidation); 0 = never.
+  int64_t revalidate_ms = 0;
+  // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
+  // served first and revalidated afterwards; see AgePolicy.
+  bool exclusive = false;
+  bool is_long_running = true;        // false in a process that runs one command and so starts with an empty cache
+  bool cached_grep = false;           // grep reads files through the cache and fills it
+  bool cached_encrypted_grep = true;  // like `cached_grep`, for a grep that decrypts the files
+  // True if mkdir() in an object store writes a marker key for the directory. Otherwise mkdir() may store nothing.
+  bool has_markers = false;
+  // If true, BackgroundChecker tests whether cached files are still readable. A listing can confirm a file's version,
+  // but does not show that the permission to read the file was revoked.
+  bool checks_access = false;
+  std::shared_ptr<KeyLister> key_lister;  // lists the backend's keys for scans; nullptr if the mount should not scan
   int64_t scan_requests_per_minute = 0;
   // Set if the backend is an object store in which every creator of lock files uses the invalidation log. While the
   // mount is exclusive, KnownLockFiles then answers the searches for lock files.
@@ -47,7 +59,8 @@ struct MountCacheConfig {
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
   std::function<void(PathView)> on_outside_change;
-  // Likewise when a scan of the whole tree has failed, with the time before the next one may start.
+  // Called from any thread when a scan of the whole tree has failed. `pause_ms` is the time until the next scan may
+  // start. May be empty.
   std::function<void(const Error&, int64_t pause_ms)> on_tree_scan_failure;
 
   // Errors: config, naming the field, its value and the allowed range.
@@ -56,21 +69,23 @@ struct MountCacheConfig {
 
 class MountCacheState {
  public:
-  // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.
+  // `config` must be valid. The other arguments must outlive this object. Joins the invalidation log of the backend's
+  // identity.
   MountCacheState(FileSystem& backend, const MountCacheConfig& config, BackendRegistry& backends,
                   const CacheClock& clock, bool tracks_hot_keys);
 
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendCacheState>& identity() const { return identity_; }
-  // The result belongs to one call, and borrows the text of `path`.
+  // The result may be used for only one file system call. It does not copy the text of `path`.
   CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
-  // False if the config says so, or the backend has no identity or ignores case. If it ignores case, one file has
-  // several cache keys, and a mutation would invalidate only one of them.
+  // False if the configuration forbids caching, or if the backend has no identity.
   bool is_cacheable() const { return cacheable_; }
 
-  // Calls that are still running then do their own wait for late requests (deferred_wait.h).
+  // Records that the mount has been removed. A mutation that is still running must then wait for its late requests
+  // itself, because unmount() may no longer wait for them. A late request is an unanswered request that the backend
+  // could still apply (deferred_wait.h).
   void on_unmounted() { is_unmounted_.store(true); }
   bool is_unmounted() const { return is_unmounted_.load(); }
 
@@ -82,38 +97,43 @@ class MountCacheState {
   // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
-  // These limit how long an outside change stays unnoticed.
+  // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
   const AgePolicy& ages() const { return ages_; }
-  // False if a listing of this age may no longer prove that `path` is absent.
+  // True if a listing that was read at `listed_at_ns` (CacheClock::now_ns()) is recent enough to prove that `path` is
+  // absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
     const bool is_too_old = has_short_absence(path) && clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
     if (!is_too_old && ages_.is_recent(listed_at_ns)) return true;
     return ages_.relies_on_log(path, listed_at_ns);
   }
-  // True if each entry that may answer a read also replaces the backend's checks before a write (WriteHints).
+  // True if every entry that may answer a read may also replace the checks that an object store backend makes before a
+  // write (WriteHints).
   bool answers_write_checks() const { return ages_.is_exclusive(); }
-  // The worst validity with which an entry gives a hint.
+  // The worst Validity that an entry may have if WriteHints is to use it.
   Validity worst_validity_for_writes() const {
     return answers_write_checks() ? Validity::revalidate_after_serving : Validity::valid;
   }
-  // Older reads of `path` are not joined; INT64_MAX = no limit.
+  // A reader of `path` may share another caller's running backend read (single-flight) only if that read began less
+  // than this long ago. INT64_MAX = no limit.
   int64_t max_flight_age_ns(PathView path) const {
     return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
   }
 
-  // Call before the first request. `scanner` must exist until the last one has returned.
+  // Call this before the mount serves its first call. `scanner` must exist until the mount's last call has returned.
   void set_scanner(ScanListener* scanner) { scanner_ = scanner; }
-  // Adds a cached object to the scans, if the mount has any.
+  // Tells the scanner, if the mount has one, that this object is now cached, so that later scans cover it.
   void report_cached(PathView path, ObjectKind kind) const;
-  // The same rules as for set_scanner().
+  // Call this before the mount serves its first call. `checker` must exist until the mount's last call has returned.
   void set_checker(BackgroundChecker* checker) { checker_ = checker; }
   // Must be called for each entry that answers a read.
   void on_served(PathView path, const CacheHit& entry) const {
     if (entry.needs_revalidation_after_serving()) check_later(path, entry.envelope.info.kind);
   }
-  // Queues a check of an old entry. The kind `subtree` stands for a directory in KnownDirectories.
+  // Queues a background revalidation of an entry that was used although its age requires a revalidation. With the kind
+  // `subtree`, the entry is the directory `path` in KnownDirectories.
   void check_later(PathView path, ObjectKind kind) const;
-  // Reports that a file was served because a listing had its version.
+  // Reports that a cached file was revalidated with the version in its parent's listing. A listing does not show
+  // whether the file is still readable, so this asks BackgroundChecker to test that.
   void report_served_by_listing(PathView path) const;
 
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
@@ -127,12 +147,13 @@ class MountCacheState {
 
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
-  // Of the backend calls for missed files and listings.
+  // The latencies of the backend calls that read files and listings after a miss.
   LatencyHistogram& read_latency() const { return read_latency_; }
   LatencyHistogram& list_latency() const { return list_latency_; }
 
  private:
-  // OpenViking polls for the summaries of a new directory, which another program may write.
+  // The absence of a directory summary (.abstract.md or .overview.md) is cached for only this long. OpenViking polls
+  // for the summaries of a new directory, and another program may write them.
   static constexpr int64_t kSummaryAbsenceNs = kNsPerSec;
   bool has_short_absence(PathView path) const {
     return revalidate_ns_ != 0 && (path.name() == ".abstract.md" || path.name() == ".overview.md");

@@ -29,9 +29,9 @@ std::vector<Path> relative_to_mount(const std::vector<std::string>& prefixes, Pa
   std::vector<Path> result;
   for (const std::string& raw : prefixes) {
     const Result<Path> prefix = Path::parse(raw);
-    if (!prefix) continue;  // validate() rejects it
+    if (!prefix) continue;  // CachePolicyConfig::validate() rejects such a prefix.
     if (mount_path.is_within(prefix->view())) {
-      result.emplace_back();  // the root
+      result.emplace_back();  // The prefix covers the whole mount, so add the mount's root.
     } else if (prefix->view().is_within(mount_path)) {
       result.emplace_back(prefix->view().relative_to(mount_path));
     }
@@ -94,7 +94,8 @@ MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
       permission_dependent_(relative_to_mount(config.permission_dependent_prefixes, mount_path)),
       negative_only_(relative_to_mount(config.negative_only_prefixes, mount_path)),
       no_prefetch_(relative_to_mount(config.no_prefetch_prefixes, mount_path)),
-      // cacheable_ is also empty if all cacheable_prefixes lie outside this mount. Nothing is cached then.
+      // Test the configured list instead of cacheable_. If all cacheable_prefixes lie outside this mount, cacheable_ is
+      // empty, but the rule still applies: nothing in this mount is cached.
       has_rules_(!config.cacheable_prefixes.empty() || !bypass_.empty() || !permission_dependent_.empty() ||
                  !negative_only_.empty() || !config.bypass_globs.empty()) {
   for (const std::string& glob : config.bypass_globs) {
@@ -141,7 +142,7 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
   }
   if (decision.path_class != CacheClass::cacheable) return decision;
   decision.may_hit = op != CacheOp::write && !ctx.bypass.cache;
-  decision.may_fill = op != CacheOp::stat;  // a stat uses the entries of files and listings
+  decision.may_fill = op != CacheOp::stat;  // A stat stores no entry of its own; it uses those of files and listings.
   decision.max_bytes = op == CacheOp::list ? config_.max_listing_bytes : config_.max_file_size_bytes;
   decision.preferred = op == CacheOp::list || is_listed(config_.preferred_names);
   decision.may_prefetch = reads && !ctx.bypass.cache && !is_below_any(no_prefetch_, path);

@@ -19,22 +19,24 @@ namespace ragfs {
 
 struct CachePolicyConfig {
   uint64_t max_file_size_bytes = 1 << 20;                  // larger files are cached in blocks, or not at all
-  uint64_t max_listing_bytes = 8 << 20;                    // encoded size; larger listings are never cached
+  uint64_t max_listing_bytes = 8 << 20;                    // larger listings, by their encoded size, are never cached
   std::vector<std::string> cacheable_prefixes;             // only these subtrees are cached; empty = all
   std::vector<std::string> bypass_prefixes;                // these subtrees are never cached
   std::vector<std::string> bypass_globs;                   // matched against the absolute path
-  std::vector<std::string> permission_dependent_prefixes;  // results depend on the caller; never cached
-  std::vector<std::string> negative_only_prefixes;         // only negative entries are cached, for any name
+  std::vector<std::string> permission_dependent_prefixes;  // subtrees with per-caller results; never cached
+  std::vector<std::string> negative_only_prefixes;         // subtrees in which only "not found" is cached
   std::vector<std::string> no_prefetch_prefixes;
   std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // evicted last
-  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // may get negative entries
-  int64_t negative_ttl_ms = 0;                                                  // 0 = off; else 100 to 1,000
+  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // "not found" is cached for these
+  // How long a "not found" result (a negative entry) is cached: 100 to 1,000 ms, or 0 to cache none.
+  int64_t negative_ttl_ms = 0;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
 };
 
-// Lock files (.path.ovlock, .exact.ovlock.*, *.lock, *.lck) and control files (enqueue, size, ...): never cached.
+// These two functions recognize the names of lock files (.path.ovlock, .exact.ovlock.*, *.lock, *.lck) and of control
+// files (enqueue, size, ...). Such files are never cached.
 bool is_lock_name(std::string_view name);
 bool is_control_name(std::string_view name);
 
@@ -42,7 +44,7 @@ bool is_control_name(std::string_view name);
 enum class CacheClass : uint8_t {
   bypass,                // lock and control files, configured prefixes and globs: never cached
   permission_dependent,  // the backend's result depends on the caller: never cached
-  negative_only,         // only a negative entry is cached
+  negative_only,         // only the result "not found" is cached
   cacheable,
 };
 
@@ -52,7 +54,7 @@ enum class CacheOp : uint8_t { read, list, stat, write };  // `write` means a wh
 struct CacheDecision {
   CacheClass path_class = CacheClass::bypass;
   bool may_hit = false;         // may be served from the cache or join another caller's read
-  bool may_fill = false;        // may store its result, up to max_bytes
+  bool may_fill = false;        // the call may store its result, if that has at most `max_bytes`
   uint64_t max_bytes = 0;       // payload limit
   bool preferred = false;       // the entry is evicted last
   bool may_prefetch = false;    // may trigger prefetches
@@ -65,14 +67,16 @@ class MountPolicy {
   MountPolicy(const CachePolicyConfig& config, PathView mount_path);
 
   // True if `path` may not be cached as an object of this kind. The kind `file` stands for the content, the stat result
-  // and the absence of the path. The other kinds mean that the caller uses the path as a directory. The answers differ
-  // only for the names of control files, because a directory such as "messages" is not a control file.
+  // and the absence of the path. The other kinds mean that the caller uses the path as a directory. The kind matters
+  // only for the names of control files: a file named "messages" bypasses the cache, but a directory of that name does
+  // not.
   bool bypasses(PathView path, ObjectKind kind) const {
     return always_bypasses(path.name(), kind) || is_excluded(path);
   }
   // The part of bypasses() that a hit needs. Lock and control files are never stored, so a hit need not test for them.
   bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
-  // The caller must also apply the mount's own settings (cache off, shared backend).
+  // Returns what the call may do according to the path rules. The caller must also apply the mount's own settings, for
+  // example that its cache is off or that its backend is shared with other programs.
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
   // True if negative entries are enabled and one of the negative_only_prefixes applies to this mount.
   bool has_negative_only() const { return !negative_only_.empty() && config_.negative_ttl_ms != 0; }
@@ -87,7 +91,7 @@ class MountPolicy {
 
   const CachePolicyConfig config_;
   const Path mount_path_;
-  // Prefixes relative to the mount; "/" = the whole mount.
+  // The configured prefixes, made relative to the mount. The prefix "/" stands for the whole mount.
   std::vector<Path> cacheable_;
   std::vector<Path> bypass_;
   std::vector<Path> permission_dependent_;

@@ -3,7 +3,8 @@
 namespace ragfs {
 namespace {
 
-// OpenViking keeps its API keys and tasks there. A revoked key must not work again after a pause.
+// OpenViking keeps its API keys and tasks in directories named `_system`. An entry there that is no longer recent is
+// revalidated before it is served, so that a revoked key does not work again after a period without reads.
 bool is_in_system_directory(PathView path) { return path.name() == "_system" || path.text().contains("/_system/"); }
 
 }  // namespace

@@ -1,5 +1,6 @@
-// AgePolicy: limits how long an outside change stays unnoticed in one mount (docs/internals/consistency.md, "Exclusive
-// mounts"). It judges only the age of what the backend has reported. The log covers the writes of RAGFS.
+// AgePolicy: decides from the age of an entry whether it must be revalidated. This limits how long a change by another
+// program (an outside change) stays unnoticed in one mount. Writes through RAGFS are not its concern, because the
+// invalidation log covers them. See docs/internals/consistency.md, "Exclusive mounts".
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -10,12 +11,13 @@
 
 namespace ragfs {
 
-// Each `time_ns` is the CacheClock::now_ns() before a backend call.
+// Each `time_ns` parameter is the value of CacheClock::now_ns() just before the backend call that produced the entry.
 class AgePolicy {
  public:
   static constexpr int64_t kMaxUncheckedNs = 24 * 3600 * kNsPerSec;
 
-  // The references must outlive this object, and `tree` must stay attached. `revalidate_ns`: 0 = entries stay recent.
+  // The references must outlive this object, and `tree` must stay attached to its BackendRegistry. An entry is "recent"
+  // until its age reaches `revalidate_ns`; with 0, it stays recent forever.
   AgePolicy(const CacheClock& clock, const BackendCacheState& tree, int64_t revalidate_ns, bool exclusive)
       : clock_(clock),
         tree_(tree),
@@ -32,20 +34,25 @@ class AgePolicy {
   }
   // True if classify() returns `revalidate_before_serving` for every path.
   bool is_expired(int64_t time_ns) const { return !is_recent(time_ns) && !may_be_unchecked(time_ns); }
-  // True if the log is expected to show every change of `path` since `time_ns`.
+  // True if the invalidation log is expected to show every change of `path` since `time_ns`. An entry of that time may
+  // then be served before it is revalidated.
   bool relies_on_log(PathView path, int64_t time_ns) const;
   // True if a write with an unknown outcome may have changed `path` since `time_ns`.
   bool may_have_late_write(PathView path, int64_t time_ns, LateEffect effect = LateEffect::any) const;
 
   // True if only processes that use the log are expected to write the backend. False during an upgrade period.
   bool is_meant_exclusive() const;
-  // The same, but false during a suspension.
+  // Like is_meant_exclusive(), but also false while is_suspended().
   bool is_exclusive() const { return is_meant_exclusive() && !is_suspended(); }
-  // True while another program may keep writing the backend of a mount that is configured as exclusive.
+  // True if the mount is configured as exclusive, but repeated outside changes suggest that another program keeps
+  // writing its backend. The mount then behaves like a non-exclusive mount.
   bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
 
  private:
-  // Each outside change makes all nodes check their entries at the same time, so none would find the next one early.
+  // While the mount is suspended, an entry is revalidated in the background from half of the usual age on. The reason
+  // is that each reported outside change makes all processes revalidate their entries at the same time. Without the
+  // early revalidation, these entries would all stay recent equally long, and no process would find the next change
+  // before then.
   bool needs_early_check(int64_t time_ns) const {
     return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
   }

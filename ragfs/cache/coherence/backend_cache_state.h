@@ -1,7 +1,13 @@
-// BackendCacheState: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
+// BackendCacheState: holds the cache's state for one backend identity, which all mounts of that identity in one
+// CacheCore share. Its main part is the Coordinator of the identity's invalidation log. CachePath, also in this file,
+// is a path within such a backend, and compares stamps with that log.
 //
-// If the directory of one client contains that of another, they have separate identities and logs. Presence locks then
-// make them revalidate their hits (ragfs/coordination).
+// Lifetime: the BackendRegistry creates it for the first mount of the identity, and keeps it until the CacheCore is
+// destroyed. Only the state of a process-local backend, such as memfs, may be dropped earlier, once it is unused. The
+// Coordinator exists only while the identity is attached (backend_registry.h).
+//
+// If the root directory of one client contains the root of another client, the two have separate identities and logs.
+// They then detect each other through presence locks, and revalidate their hits (ragfs/coordination).
 //
 // Thread-safety: a BackendCacheState may be used from any thread. A CachePath belongs to one call.
 #pragma once
@@ -28,9 +34,10 @@ class Confirmations;
 
 // How a mount uses its backend identity.
 struct IdentityUse {
-  bool shared = false;         // other programs write it too, so every hit is revalidated
-  bool process_local = false;  // its data ends with its last mount, as that of memfs does
-  // Called with `root` set, if the identity has no other mount. Empty = a Coordinator with a private ring.
+  bool shared = false;         // other programs write the backend too, so every hit is revalidated
+  bool process_local = false;  // the backend's data is lost when its last mount ends, as in memfs
+  // Creates the identity's Coordinator from options in which `root` is already set. It is called only if the identity
+  // has no other mount. If it is empty, the Coordinator gets a log that is private to this process.
   std::function<std::shared_ptr<Coordinator>(CoordinatorOptions)> make_coordinator = {};
 };
 
@@ -48,62 +55,70 @@ struct BackendCacheState {
   }
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
-  // Negative entries do not store their path. A secret seed keeps users from constructing paths with equal hashes.
+  // The seed of CachePath::absence_id(). A negative entry stores only this hash and not its path, so the seed is
+  // secret. Otherwise users could construct two paths with the same hash.
   const uint64_t absence_seed = random_u64();
   const bool process_local;
-  // Set, and constant, while the identity is attached (BackendRegistry::attach()).
+  // Non-null and unchanged for as long as the identity is attached (BackendRegistry::attach()).
   std::shared_ptr<Coordinator> coordinator;
   std::atomic<bool> shared{false};  // some mount has IdentityUse::shared
   std::atomic<bool> cached{false};  // some mount has started with the cache enabled
-  // Serializes this process's conflicting mutations, so that each can store its value (mutation.h). These locks are
-  // internal to the cache and independent of the users' path locks.
+  // Serializes the conflicting mutations of this process, so that each write can store its content in the cache
+  // (mutation.h). These locks are internal to the cache and independent of the users' path locks.
   PathLockTable mutation_locks;
   OwnWrites own_writes;  // distinguishes this process's writes from outside changes
   HotKeys hot;           // the most frequently read entries, for warming the cache
 };
 
-// A path of one call. Its text must outlive this object. All methods need the identity to be attached.
+// A path within a backend, for the duration of one file system call. The text of the path must outlive this object. All
+// methods require that the backend identity is attached.
 class CachePath {
  public:
-  // A path outside a mount. It can be compared with the log, but not looked up.
+  // Creates a path that belongs to no mount. It can compare stamps with the log, but cannot be used to look up entries.
   CachePath(const BackendCacheState& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
   CachePath(const BackendCacheState& backend_in, PathView path_in, const AgePolicy& ages_in,
             Confirmations& confirmations_in, ScanListener* scanner_in)
       : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
 
-  // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
-  // Otherwise only the backend can. Only make_current() waits for I/O: it may renew leases and poll the log. It
-  // does so at most once per CachePath, because a lease also covers all earlier moments.
+  // These three methods return true if this process's view of the log shows every write that was acknowledged before
+  // the file system call began. The view can then validate entries; otherwise only the backend can.
+  // Only make_current() waits for I/O, because it may renew leases and poll the log. It does so at most once per
+  // CachePath: a view that was current at any time after the start of the call is sufficient for the whole call.
   bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
   bool try_make_current() const { return !is_shared() && backend->coordinator->try_make_current(); }
   bool make_current(Deadline deadline) const {
     if (!renewal_) renewal_ = renew_leases(deadline);
     return renewal_->is_current;
   }
-  // True if make_current() had to read the epoch record.
+  // True if make_current() had to wait for a read of the epoch record, the record in the backend that names the log.
   bool waited_for_lease() const { return renewal_ && renewal_->waited; }
-  // Takes the result of make_current() from another path of the same call and identity.
+  // Copies the result of make_current() from `other`, so that the leases are not renewed again. `other` must belong to
+  // the same file system call and backend identity.
   void make_current_like(const CachePath& other) const { renewal_ = other.renewal_; }
   const LogView& view() const { return backend->coordinator->view(); }
 
-  // What the view knows about content with this stamp, according to different records:
-  // - that of the path's file entry or listing;
+  // The four check_*() methods return the validity of content with `stamp` according to the view of the log. The view
+  // has one record of the last change for each file, listing and subtree, and the methods differ in the records that
+  // they use.
+  //
+  // Uses only the record of the object of this `kind` at the path.
   Validity check_own(ObjectKind kind, Stamp stamp) const { return view().check(backend->object_id(path, kind), stamp); }
-  // - those of the subtrees at and above the path;
+  // Uses the records of the subtrees at and above the path.
   Validity check_subtrees(Stamp stamp) const;
-  // - all that cover one entry;
+  // Uses all records that cover one entry: those of check_own() and of check_subtrees().
   Validity check_entry(ObjectKind kind, Stamp stamp) const;
-  // - all that cover the path, for results such as not_found, which change when it becomes a file or a directory.
+  // Uses the records of the file, of the listing and of the subtrees. This is for results such as not_found, which
+  // change when the path becomes either a file or a directory.
   Validity check_path(Stamp stamp) const;
 
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
   const BackendCacheState* backend;
   PathView path;  // relative to the backend's root
-  // These belong to the mount.
+  // These three point to objects of the mount. They are nullptr if the path belongs to no mount.
   const AgePolicy* ages = nullptr;
   Confirmations* confirmations = nullptr;
-  ScanListener* scanner = nullptr;  // nullptr unless it scans
+  ScanListener* scanner = nullptr;  // also nullptr if the mount does not scan
 
  private:
   struct Renewal {

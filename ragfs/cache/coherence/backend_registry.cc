@@ -29,7 +29,9 @@ std::shared_ptr<Coordinator> BackendRegistry::make_coordinator(const BackendCach
 
 std::shared_ptr<BackendCacheState> BackendRegistry::attach(std::string_view identity, const IdentityUse& use) {
   const std::shared_ptr<BackendCacheState> backend = get(identity, use.process_local);
-  // Joining a log is I/O, so it happens between two attempts. If another mount was faster, its Coordinator is used.
+  // Joining a log does I/O, so it must not happen under the mutex. If the first iteration finds no Coordinator, the
+  // loop creates one without the mutex and tries again. If another mount has attached the identity in the meantime,
+  // that mount's Coordinator is used and ours is discarded.
   for (std::shared_ptr<Coordinator> joined;; joined = make_coordinator(*backend, use)) {
     const ForkSafeLock lock(mutex_);
     Entry& entry = entries_.at(backend->identity_hash);

@@ -1,7 +1,9 @@
 // BackendRegistry: maps each backend identity to its BackendCacheState, the coherence state that all its mounts share.
 //
-// An identity has a Coordinator only while it is attached, so that an unmounted tree holds no locks and no thread. It
-// stays registered afterwards, for its hot keys. An unused process-local identity is dropped when another is added.
+// An identity is "attached" while a pointer from attach() or attached() exists, normally because it is mounted. It has
+// a Coordinator only during that time, so that an unmounted backend holds no locks and no thread. Afterwards the
+// identity stays registered, in order to keep its hot keys (the most frequently read paths). The exception is an unused
+// process-local identity, which is dropped when a new identity is registered.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -17,20 +19,23 @@ namespace ragfs {
 
 class BackendRegistry {
  public:
-  // `clock` must outlive this object. It is for private rings.
+  // `clock` must outlive this object. It is used only by the Coordinators whose log is private to this process.
   explicit BackendRegistry(const Clock& clock) : clock_(clock) {}
 
-  // Returns the state of `identity` with a Coordinator, and joins the tree's log if necessary. The identity stays
-  // attached while the result exists, which must not outlive this object.
+  // Returns the state of `identity` with a Coordinator, and joins its invalidation log if necessary. The identity stays
+  // attached for as long as the returned pointer exists. That pointer must not outlive the registry.
   std::shared_ptr<BackendCacheState> attach(std::string_view identity, const IdentityUse& use);
-  // The attached identities. The same holds for each element.
+  // Returns the attached identities. Each returned pointer keeps its identity attached, and must not outlive the
+  // registry.
   std::vector<std::shared_ptr<BackendCacheState>> attached();
 
-  // The results of these two need not have a Coordinator. get() registers the identity if it is new.
+  // get() and all() do not attach an identity, so their results may have no Coordinator. get() registers the identity
+  // if it is new.
   std::shared_ptr<BackendCacheState> get(std::string_view identity, bool process_local = false);
   std::vector<std::shared_ptr<BackendCacheState>> all() const;
 
-  // For a child of fork(): releases the child's share of the parent's locks.
+  // Call this in a child of fork(). It releases the child's inherited references to the locks of the parent's
+  // Coordinators.
   void abandon_in_child() noexcept;
 
  private:

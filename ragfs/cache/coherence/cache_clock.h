@@ -21,13 +21,14 @@ class CacheClock {
         wall_offset_ns_(clock.wall_ns() - clock.monotonic_ns()),
         ttl_ms_(ttl_ms) {}
 
-  // Nanoseconds since 1970 that never decrease: the wall clock at construction plus monotonic time.
+  // Returns nanoseconds since 1970. The value never decreases, because it is the wall clock at construction plus the
+  // monotonic time since then.
   int64_t now_ns() const { return wall_offset_ns_ + clock_.monotonic_ns(); }
   int64_t monotonic_ns() const { return clock_.monotonic_ns(); }
   int64_t ttl_ms() const { return ttl_ms_; }
 
-  // Returns kUnknownAge for a time in the future: the wall clock has stepped back since an earlier run stored the
-  // entry. validate_entry() then treats an entry that has a TTL as expired.
+  // Returns the age of an entry, or kUnknownAge if `filled_at_ns` is in the future. That happens if the wall clock was
+  // set back after an earlier run stored the entry. If such an entry has a TTL, validate_entry() treats it as expired.
   int64_t age_ns(int64_t filled_at_ns) const {
     const int64_t now = now_ns();
     const bool in_future = filled_at_ns > now + kClockStepSlackNs && rule_enabled(Rule::kFutureExpired);
@@ -45,7 +46,8 @@ class CacheClock {
  private:
   // A fill time up to this far in the future is accepted, and gives a negative age.
   static constexpr int64_t kClockStepSlackNs = 1'000'000'000;
-  static constexpr int64_t kCoarseLagNs = 100'000'000;  // generous: the coarse clock lags by a kernel tick
+  // The assumed maximum lag of the coarse clock. This is generous, because the real lag is one kernel tick.
+  static constexpr int64_t kCoarseLagNs = 100'000'000;
 
   const Clock& clock_;
   const Clock& coarse_;

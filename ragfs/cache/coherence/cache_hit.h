@@ -1,4 +1,4 @@
-// CacheHit: a cache entry together with its decoded envelope.
+// CacheHit: a cache entry together with its decoded envelope, the stored format that holds its metadata and payload.
 //
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once
@@ -18,7 +18,8 @@ struct CacheHit {
   DecodedEnvelope envelope;
   Validity validity = Validity::valid;  // at the time of the lookup
 
-  // An old entry may answer a read (MountCacheState::on_served()), but never refuses or skips a mutation.
+  // True if the entry may answer a read, but the reader must queue a revalidation (MountCacheState::on_served()). Such
+  // an entry must never be the reason to refuse or skip a mutation.
   bool needs_revalidation_after_serving() const { return validity == Validity::revalidate_after_serving; }
   // False for a large file, whose entry has only its attributes. Non-blocking lookups never return such an entry.
   bool has_content() const { return envelope.info.part == FilePart::whole; }

@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kChecksumOneIn = 1024;  // sampling rate of checksum verification for hits in memory
+constexpr uint32_t kChecksumOneIn = 1024;  // one in this many hits in memory verifies the entry's checksum
 
 bool has_changed_subtree(const CachePath& at, const EnvelopeInfo& entry) {
   return at.check_subtrees(stamp_of(entry)) == Validity::changed;
@@ -27,13 +27,15 @@ CacheCounter rejection_counter(const CachePath& at, const CacheHit& entry) {
   }
 }
 
-// CachePath::check_subtrees(), unless no subtree has changed since the last time that it accepted `object`.
+// Returns the result of CachePath::check_subtrees(). Skips that work if no subtree has changed since `object` last
+// passed the test.
 inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Bytes& object) {
   std::atomic<uint64_t>* const validated_at = object.user_data();
   if (validated_at == nullptr) return at.check_subtrees(stamp);
   const uint64_t checked_through = std::max(stamp.position, validated_at->load(std::memory_order_acquire));
   if (!at.view().subtrees_changed_since({stamp.epoch, checked_through})) return Validity::valid;
-  const Stamp now = at.view().now();  // before the records, so that they include every change up to it
+  // Take the position before reading the subtrees' records, so that the records include every change up to it.
+  const Stamp now = at.view().now();
   const Validity above = at.check_subtrees(stamp);
   if (above == Validity::valid && now.epoch == stamp.epoch) {
     validated_at->store(now.position, std::memory_order_release);
@@ -41,7 +43,7 @@ inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Byte
   return above;
 }
 
-// Between PeekedHeader and EnvelopeInfo.
+// Each of `from` and `to` is a PeekedHeader or an EnvelopeInfo.
 void copy_stamp_and_age(const auto& from, auto& to) {
   to.epoch = from.epoch;
   to.stamp = from.stamp;
@@ -52,8 +54,9 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
   return validity != Validity::valid && !at.confirmations->empty();
 }
 
-// Reports an entry that needs revalidation for a reason that the entries around it probably share: its age, its epoch
-// or the floor. A mark for its own path, an evicted record or a shorter limit on its age is no such reason.
+// Tells the scanner about an entry that needs a revalidation, if the neighboring entries probably need one too. That is
+// the case if the cause is the entry's age, its epoch, or a stamp below the view's floor. Causes that concern only this
+// path are not reported: a mark for the path, a record that the view has evicted, or a shorter age limit for the path.
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
@@ -64,7 +67,8 @@ void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (is_shared_reason) at.scanner->report(at.path, info.kind, ScanListener::Event::needs_revalidation);
 }
 
-// The provider may have a newer entry than one that the log cannot confirm.
+// True if the result from the near cache is final, so that the provider need not be asked. An entry that the log cannot
+// confirm is not final, because the provider may have a newer entry.
 bool settles_lookup(const LookupResult& near) {
   return near.hit || (near.unconfirmed && near.unconfirmed->validity == Validity::revalidate_before_serving);
 }
@@ -83,7 +87,8 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
-  // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
+  // Also look for a confirmation of a listing that the log reports as changed. In an object store, a write invalidates
+  // the listings of all its ancestors, although most of those listings stay the same.
   const bool may_confirm =
       validity == Validity::revalidate_after_serving || needs_revalidation(validity) ||
       (validity == Validity::changed && entry.info.kind == ObjectKind::listing && !has_changed_subtree(at, entry.info));
@@ -101,7 +106,8 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
     entry.info = renewed;
     return confirmed;
   }
-  // The confirmation's stamp can reveal a commit that the entry's own cannot, if that is of another epoch.
+  // If the entry is of another epoch, its stamp cannot be compared with the log, so the entry is only `unconfirmed`.
+  // The confirmation's stamp can be compared, and may show that the object has changed. Return that result then.
   return validity == Validity::unconfirmed && !needs_revalidation(confirmed) ? confirmed : validity;
 }
 
@@ -129,8 +135,9 @@ void CacheReader::drop_damaged(const CacheKey& key, Tier tier, Deadline deadline
 
 // --- Non-blocking lookups ---
 
-// The envelope names the kind, identity and path, so the hash of the key is enough to find the entry. Entries that can
-// expire are left to lookup(), which also counts rejections.
+// Gets the entry by the hash of its key, without building the key. That is safe because the envelope contains the kind,
+// identity and path, which are compared here. An entry with an expiry time is treated as a miss and left to lookup().
+// Rejected entries are not counted here, because lookup() counts them.
 bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header,
                            Validity& validity) {
   if (!tiers_.has_memory_tier() || !at.try_make_current()) return false;
@@ -233,7 +240,8 @@ LookupResult CacheReader::accept_from_provider(const Query& query, GetResult fet
   LookupResult result = evaluate(query, Tier::provider, std::move(fetched));
   result.copied_to_near = result.hit && near_ != nullptr && query.near_copy != NearCopy::no;
   if (result.copied_to_near) copy_to_near(query, *result.hit);
-  // Another process may have stored the entry.
+  // Tell the scanner about a hit in an external provider. Another process may have stored the entry, and this process's
+  // scanner would then not know of it.
   if (result.hit && query.at.scanner != nullptr && !tiers_.provider().capabilities().zero_copy) {
     query.at.scanner->report(query.at.path, query.kind, ScanListener::Event::stored);
   }
@@ -264,7 +272,7 @@ LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline 
 std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> keys, Deadline deadline,
                                                    NearCopy near_copy) {
   std::vector<LookupResult> results(keys.size());
-  std::vector<std::pair<size_t, Query>> remote;  // with the index of the result
+  std::vector<std::pair<size_t, Query>> remote;  // the keys to get from the provider, each with its index in `results`
   std::vector<CacheKey> remote_keys;
   for (size_t i = 0; i < keys.size(); ++i) {
     if (i > 0) keys[i].at->make_current_like(*keys[0].at);

@@ -1,12 +1,14 @@
 // CacheReader: finds valid entries in the cache. Non-blocking, blocking and batch lookups all use validate_entry().
 //
-// Guarantee: a lookup that starts after a mutation returned, in any process, never yields older data. A lookup makes
-// the view of the invalidation log current, gets the entry, and compares its stamp with the view's records. An entry
-// whose delete failed, or that a slow fill stored after the delete, is rejected by its stamp. Correctness therefore
-// never depends on a provider call succeeding. This class does not call backends.
+// Guarantee: a lookup that starts after a mutation has returned, in any process, never yields data from before that
+// mutation. A lookup first brings this process's view of the invalidation log up to date. It then gets the entry, and
+// compares the entry's stamp with the changes that the view has recorded. This comparison also rejects an entry whose
+// delete failed, or that a slow fill stored after the delete. Correctness therefore never depends on the success of a
+// provider call. This class does not call backends.
 //
-// Checking the subtrees above an entry takes one hash per ancestor. An entry in memory therefore keeps `validated_at`,
-// the view's position at its last such check, in Bytes::user_data(). Hits skip the check until some subtree changes.
+// To find out whether a subtree above an entry has changed, a lookup must hash the path of each ancestor. To save that
+// work, an entry in memory keeps `validated_at` in Bytes::user_data(): the log position at which it last passed this
+// test. Hits skip the test until the log reports a change of any subtree.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -29,14 +31,14 @@ struct LookupKey {
 };
 
 struct LookupResult {
-  std::optional<CacheHit> hit;  // see is_servable()
+  std::optional<CacheHit> hit;  // an entry that may be served; see is_servable()
   // An entry that needs revalidation. A file may be served once the backend confirms its version.
   std::optional<CacheHit> unconfirmed;
   bool copied_to_near = false;
 };
 
-// Whether a lookup copies the provider's entries to the near cache. With `prefetch`, the lookup does not count as a
-// use and the copies are the first to be evicted.
+// Whether a lookup copies the provider's entries to the near cache, which is in this process's memory. With `prefetch`,
+// it copies them, but the lookup does not count as a use and the copies are the first to be evicted.
 enum class NearCopy : uint8_t { no, yes, prefetch };
 
 // Where a lookup searches.
@@ -52,16 +54,18 @@ class CacheReader {
   std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
                                         NearCopy near_copy = NearCopy::no);
 
-  // Looks only in this process's memory and never blocks. lookup() may still find what these miss.
+  // try_lookup() and try_payload() look only in this process's memory and never block. If they miss, lookup() may still
+  // find the entry.
   std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
-  // The same without decoding the envelope. Sets `validity` on a hit.
+  // Like try_lookup(), but returns only the payload and does not decode the envelope. Sets `validity` on a hit.
   std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, Validity& validity);
   bool has_memory_tier() const { return tiers_.has_memory_tier(); }
-  // After a non-blocking lookup missed: true if lookup() would certainly miss too. That requires a provider that can
-  // rule out the key without blocking (CacheProvider::is_absent()). Always false with a near cache.
+  // Call this after a non-blocking lookup has missed. Returns true if lookup() would certainly miss too. That requires
+  // a provider that can rule out the key without blocking (CacheProvider::is_absent()). Always false with a near cache.
   bool is_certain_miss(const CachePath& at, ObjectKind kind);
 
-  // Returns an entry that may be served or revalidated, in order to compare it. That is not counted as a use.
+  // Returns the entry if it may be served or only needs a revalidation. This is for callers that inspect the entry
+  // without serving it, so the lookup does not count as a use for eviction.
   std::optional<CacheHit> peek(const CachePath& at, ObjectKind kind, Reach reach, Deadline deadline);
 
   // True if the negative cache has a valid entry for `at`.
@@ -78,14 +82,15 @@ class CacheReader {
     NearCopy near_copy;
   };
 
-  // Validates the entry in `object` with a current view. `Header` is PeekedHeader or EnvelopeInfo.
+  // Validates the entry in `object`. The view of the log must be current. `Header` is PeekedHeader or EnvelopeInfo.
   template <typename Header>
   Validity validate(const CachePath& at, ObjectId id, const Bytes& object, const Header& header) const;
 
-  // For an entry that has this `validity`: if its version has been confirmed since, gives `entry` the stamp
-  // and the age of that confirmation. Returns the new validity. The stored envelope is unchanged.
+  // `validity` is the result of validating `entry`. If the backend has confirmed the entry's version since it was
+  // stored (confirmations.h), this gives `entry` the stamp and the age of that confirmation. Returns the new validity.
+  // The copy in the provider is not changed.
   Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const;
-  // The same for try_find().
+  // Like apply_confirmation(), but updates the `header` that try_find() uses.
   Validity try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;
 
   // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
@@ -97,7 +102,7 @@ class CacheReader {
   LookupResult accept_from_provider(const Query& query, GetResult fetched);
   // Decodes and validates the result of a get. Empty unless it is an intact entry.
   std::optional<CacheHit> decode(const Query& query, Tier tier, GetResult fetched);
-  // The same, and counts and reports a rejected entry.
+  // Like decode(), but also counts a rejected entry, and tells the scanner about an entry that needs a revalidation.
   LookupResult evaluate(const Query& query, Tier tier, GetResult fetched);
   void copy_to_near(const Query& query, const CacheHit& hit);
 
@@ -106,7 +111,7 @@ class CacheReader {
 
   const CacheClock& clock_;
   CacheTiers& tiers_;
-  NearTier* const near_;  // of tiers_; may be nullptr
+  NearTier* const near_;  // owned by tiers_; may be nullptr
   NegativeCache& negatives_;
   CacheCounters& counters_;
 };

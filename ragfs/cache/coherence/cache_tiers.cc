@@ -33,7 +33,8 @@ Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline de
   ++purges_;
   const std::array<std::string, 3> prefixes = keys_.account_prefixes(account);
   Result<uint64_t> erased = provider_.erase_prefixes(prefixes, deadline);
-  // The near cache is purged even if the provider failed, and last, so that readers cannot copy the entries back.
+  // Purge the near cache even if the provider has failed. Purge it after the provider, because readers could otherwise
+  // copy the provider's entries into it again.
   if (near_) near_->erase_if([&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); });
   return erased;
 }
@@ -57,7 +58,7 @@ void CacheTiers::erase_blocks(const CacheKey& file, Deadline deadline) {
 
 bool CacheTiers::erase_file(const CachePath& at, Deadline deadline) {
   const CacheKey file = key(at, ObjectKind::file);
-  // The provider is first, because a reader copies its entry to the near cache.
+  // Delete from the provider first. Otherwise a reader could copy the provider's entry into the near cache again.
   const bool is_erased = provider_.erase(file, deadline).has_value();
   if (near_ != nullptr) near_->erase(file);
   return is_erased;

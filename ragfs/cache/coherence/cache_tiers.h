@@ -1,4 +1,5 @@
-// CacheTiers: where entries are stored: the provider, the optional near cache in front of it, and the keys of both.
+// CacheTiers: holds the two places that store entries, and computes their keys. The places are the provider and the
+// optional near cache, which keeps copies of a remote provider's entries in this process's memory.
 //
 // It does not validate entries.
 // Thread-safety: all methods may be called from any thread.
@@ -36,27 +37,30 @@ class CacheTiers {
     return keys_.key_hash(kind, at.backend->identity_hash, at.path);
   }
 
-  // The number of entries of all mounts. Empty unless they are only in this process's memory.
+  // Returns the number of entries of all mounts. Returns nullopt unless the provider keeps its entries only in this
+  // process's memory.
   std::optional<size_t> entry_count() const;
   // True if entries can be found in this process's memory, without blocking.
   bool has_memory_tier() const { return near_ != nullptr || provider_.capabilities().by_hash; }
-  // True if that memory probably holds the entry, valid or not.
+  // True if this process's memory probably holds the entry. The entry may be invalid.
   bool may_hold_in_memory(const CachePath& at, ObjectKind kind) const noexcept {
     const uint64_t hash = key_hash(at, kind);
     return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
   }
 
-  // Stores an entry in the near cache, if there is one. Does nothing if the stamp is empty: such an entry is
-  // revalidated on every read, and CacheReader does not look for it in the near cache.
+  // Stores an entry in the near cache, if there is one. Does nothing if the stamp is empty, which means that the fill
+  // had no usable log. Such an entry is revalidated on every read, and without a usable log CacheReader skips the near
+  // cache.
   void put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes the entry of a file from both tiers. Returns false if the provider may still have it.
   bool erase_file(const CachePath& at, Deadline deadline);
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
-  uint64_t purges() const { return purges_.load(); }  // how many have begun
+  uint64_t purges() const { return purges_.load(); }  // the number of purge_account() calls that have begun
 
-  // Records that a file may have blocks below the index `end`. Mutations of other files then need no provider call.
+  // Records that the cache may hold blocks of the large file `file` with an index below `end`. erase_blocks() uses this
+  // record, so that it makes no provider call for a file without blocks.
   void note_blocks(const CacheKey& file, uint64_t end);
   // Deletes the recorded blocks of a file, at most kMaxErasedBlocks. Best effort: it only frees space.
   void erase_blocks(const CacheKey& file, Deadline deadline);

@@ -70,7 +70,8 @@ void CacheWriter::put(Update& update, std::span<const NewValue> values) {
     tiers_.put_near(update.commit, items[i].key, items[i].value, items[i].options);
   }
   GuardedProvider& provider = tiers_.provider();
-  // The guard's copy of the capabilities is older than the first connection, which can reveal a Redis proxy.
+  // Ask the provider itself for this capability. GuardedProvider copied the capabilities before the first connection,
+  // and they can change when that connection shows that the server is a Redis proxy.
   const uint32_t max_atomic_items = provider.provider().capabilities().atomic_put;
   std::vector<Result<void>> results;
   if (items.size() == 1) {
@@ -82,7 +83,8 @@ void CacheWriter::put(Update& update, std::span<const NewValue> values) {
   }
   for (size_t i = 0; i < items.size(); ++i) {
     counters_.add(results[i] ? CacheCounter::set : CacheCounter::set_failed);
-    // A definite rejection (too large, full) is not a failure: the old entry is deleted instead.
+    // If the provider has definitely rejected the put (the value is too large, or the provider is full), that is no
+    // failure. The key stays in `outdated`, so the previous entry is deleted instead of replaced.
     if (results[i]) {
       std::erase(update.outdated, items[i].key);
     } else if (outcome_unknown(results[i].error())) {

@@ -1,7 +1,8 @@
 // CacheWriter: updates the provider and the near cache after a mutation has committed.
 //
-// It stores the new values (write-through) and deletes the other affected entries. The commit has already invalidated
-// those, so a delete only frees space and removes deleted data. The InvalidationWorker retries failed deletes.
+// It stores the new contents of written files (write-through) and deletes the other entries that the mutation affects.
+// The commit has already invalidated these entries, so a delete only frees space and removes the cached copy of deleted
+// data. The InvalidationWorker retries failed deletes.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -18,14 +19,16 @@
 
 namespace ragfs {
 
-// The envelope fields of an entry. The result points into `at` and `meta`.
+// Returns the envelope fields of an entry. The result points into `at` and `meta`, which must outlive it.
 EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
                             const CacheClock& clock);
 
 // What a mutation returns if the cache cannot be updated. Reads stay coherent in both modes.
 enum class FailureMode : uint8_t {
-  bypass,  // success
-  strict,  // cache_not_updated; while the circuit breaker is open, unavailable without changing the backend
+  bypass,  // The mutation succeeds.
+  // The mutation fails with cache_not_updated, although it has changed the backend. While the provider's circuit
+  // breaker is open, it fails with unavailable instead, and does not change the backend.
+  strict,
 };
 
 // The content of a file after a whole-file write.
@@ -43,13 +46,14 @@ class CacheWriter {
               CacheCounters& counters)
       : failure_mode_(failure_mode), clock_(clock), tiers_(tiers), worker_(worker), counters_(counters) {}
 
-  // Called before the backend is changed, so that strict mode rejects a mutation that could not be published.
+  // Call this before changing the backend. In strict mode, it rejects a mutation whose update of the cache would fail.
   // Errors: unavailable, in strict mode while the circuit breaker is open.
   Result<void> check_available();
-  // For a provider that is being closed: later mutations no longer call it, and so cannot fail because of it.
+  // Call this before closing the provider. Later mutations no longer call the provider, so it cannot make them fail.
   void stop() { stopped_.store(true); }
-  // `commit` is the stamp of the mutation's commit; its epoch is 0 if the commit did not reach a log. Several `values`
-  // are stored atomically if the provider supports that. Errors: cache_not_updated, in strict mode.
+  // Stores `values` and deletes the other entries that `plan` affects. `commit` is the stamp of the mutation's commit;
+  // its epoch is 0 if the commit did not reach a log. Several values are stored atomically if the provider supports
+  // that. Errors: cache_not_updated, in strict mode.
   Result<void> publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values, Deadline deadline);
 
  private:

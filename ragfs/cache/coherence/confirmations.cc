@@ -1,7 +1,10 @@
-// A hash table with linear probing. A slot's checksum covers its other words, the version and the epoch. One comparison
-// therefore rejects another version, another epoch, and a slot that is being overwritten, so readers need no lock.
-// A table that has been replaced stays mapped for late readers. Its memory is released, and they find empty slots.
-// A bulk confirmation consists of the same checksum alone.
+// The confirmations are stored in a hash table with linear probing. A slot's checksum covers the slot's other fields,
+// the confirmed version and the epoch. A reader computes the checksum for the version and epoch that it wants. A single
+// comparison therefore rejects another version, another epoch, and a slot that is being overwritten, so readers need no
+// lock.
+// When the table grows, the previous table stays mapped, because readers may still be using it. Its memory is released,
+// so these readers find empty slots.
+// For a bulk confirmation, only the checksum is stored.
 #include "ragfs/cache/coherence/confirmations.h"
 
 #include <sys/mman.h>
@@ -16,9 +19,10 @@ namespace {
 constexpr int64_t kRacyNs = 2'000'000'000;
 constexpr size_t kMaxSlotProbes = 32;
 constexpr uint64_t kSlotUsedFlag = 1;
-constexpr uint64_t kContentProof = 0x100;  // in place of an ObjectKind: proves_content() holds for a racy entry
+// Used in place of an ObjectKind, for a slot that records that proves_content() returned true for a racy entry.
+constexpr uint64_t kContentProof = 0x100;
 
-// Not 0, and without kSlotUsedFlag.
+// Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.
 uint64_t confirmation_id(const CachePath& at, uint64_t kind) {
   return (mix64(at.absence_id() + kind) | 2) & ~kSlotUsedFlag;
 }

@@ -1,9 +1,11 @@
 // Confirmations: the versions that the backend of one mount has recently reported.
 //
-// A confirmation says: "a backend read that started at this stamp and time found this version of the object". An entry
-// with that version is as good as a fill of that moment, in whichever provider it is stored, and need not be rewritten.
+// A confirmation says: "a backend read that started at this stamp and time found this version of the object". A cached
+// entry with that version has the content that a fill at that moment would have stored. A reader may therefore validate
+// the entry with the confirmation's stamp and time, and the entry need not be rewritten in the provider.
 // Bounds: 32 bytes per slot. The table grows on demand, up to `max_slots`; slots of expired confirmations are reused.
-// The "bulk" confirmations of a tree scan share one stamp and time, so they need only 8 bytes (FingerprintSet).
+// The confirmations from a scan of the whole tree are called "bulk" confirmations. They all share one stamp and time,
+// so each needs only 8 bytes (FingerprintSet).
 // Thread-safety: all methods may be called from any thread. find() takes no lock.
 #pragma once
 
@@ -27,8 +29,9 @@ struct ReadStart {
   int64_t time_ns = 0;
 };
 
-// A file that was read soon after a change may have changed again within one tick of its timestamps. An equal version
-// then proves nothing (the "racy git" problem), unless FileSystem::proves_content() holds.
+// True if the file was cached so soon after its last change that it may have changed again without getting a new
+// timestamp (the "racy git" problem). An equal version then does not prove that the content is equal, unless
+// FileSystem::proves_content() returns true.
 bool is_racy(const EnvelopeInfo& entry);
 
 class Confirmations {
@@ -45,16 +48,20 @@ class Confirmations {
 
   bool empty() const { return table_count_.load(std::memory_order_relaxed) == 0 && bulk_.empty(); }
 
-  enum class Added : uint8_t { no_space, unused, used };  // `used`: find() has returned the previous confirmation
+  // The result of add(). `used` means that find() has returned the confirmation that was replaced.
+  enum class Added : uint8_t { no_space, unused, used };
   // Replaces the object's confirmation. `version_hash` is hash64() of its version.
   Added add(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
-  // Discards the bulk confirmations. The next ones must come from backend reads that begin after `start`.
+  // Discards the bulk confirmations, and makes `start` the stamp and time of all later ones. These must come from
+  // backend reads that begin after `start`.
   void reset_bulk(const ReadStart& start);
   // Returns false if there is no space.
   bool add_bulk(const CachePath& at, ObjectKind kind, uint64_t version_hash);
-  // Returns the newest unexpired confirmation of the current epoch. The caller validates its stamp like an entry's.
+  // Returns the start of the backend read that most recently confirmed this version, if that confirmation has not
+  // expired and is of the current epoch. The caller must validate its stamp against the log, as for an entry.
   std::optional<ReadStart> find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const;
-  // The same for the version of `entry`. A racy file is hashed once per confirmation, which briefly takes a lock.
+  // Like find(), for the version of `entry`. If is_racy(entry), the backend must also prove that the content belongs to
+  // that version, which may hash the content. The proof is remembered, which briefly takes a lock.
   std::optional<ReadStart> find_for(const CachePath& at, const DecodedEnvelope& entry);
 
  private:

@@ -51,7 +51,8 @@ void FingerprintSet::clear() {
   room_ = 0;
   for (const Table table : std::span(tables_).first(tables_in_use_.exchange(0))) {
     if (::madvise(table.data(), table.size_bytes(), MADV_DONTNEED) == 0) continue;
-    for (std::atomic<uint64_t>& slot : table) slot = 0;  // the pages are locked in memory
+    // madvise() fails if the pages are locked in memory, so clear the slots one by one.
+    for (std::atomic<uint64_t>& slot : table) slot = 0;
   }
 }
 

@@ -13,8 +13,9 @@
 namespace ragfs {
 namespace {
 
-// True if a sweep should delete the entry. The view cannot judge an entry of another epoch, or any entry without a log.
-// Those are deleted only if they lie in one of the `removed` subtrees.
+// True if a sweep should delete the entry. The view of the log cannot tell whether an entry of another epoch has
+// changed, and without a log it cannot tell that for any entry. Such entries are deleted only if they lie in one of the
+// `removed` subtrees.
 bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unordered_set<ObjectId>& removed) {
   if (entry.kind == ObjectKind::subtree) return true;  // Version 0.6 stored such entries, and nothing reads them.
   const Validity validity = at.check_entry(entry.kind, stamp_of(entry));
@@ -39,10 +40,10 @@ InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const C
 
 Deadline InvalidationWorker::run() {
   while (std::optional<Retry> retry = take_due_retry()) attempt(*retry);
-  if (is_sweep_due()) (void)sweep();  // after an error, the subtrees wait for the next sweep
+  if (is_sweep_due()) (void)sweep();  // After an error, the removed subtrees stay queued for the next sweep.
   const MutexLock lock(mutex_);
   if (retries_.empty() && unswept_.empty()) return Deadline::never();
-  // A test's clock may stand still or jump, so the wait uses real time and is short.
+  // Wait for at most one second of real time, and then look at clock_ again. In a test, clock_ may stand still or jump.
   const int64_t wait_ns = retries_.empty() ? kNsPerSec : retries_.begin()->first - clock_.monotonic_ns();
   return Deadline::in_ns(std::clamp(wait_ns, kNsPerMs, kNsPerSec));
 }
@@ -127,7 +128,8 @@ Result<uint64_t> InvalidationWorker::sweep() {
   for (const ObjectId subtree : removed) {
     if (unswept_.size() < config_.max_pending) unswept_.insert(subtree);
   }
-  (void)task_.wake_at(Deadline::in_ns(kNsPerSec));  // not at once, or a failing provider would cause a busy loop
+  // Retry the sweep after a second. An immediate retry would be a busy loop for as long as the provider fails.
+  (void)task_.wake_at(Deadline::in_ns(kNsPerSec));
   return erased;
 }
 

@@ -1,8 +1,10 @@
 // InvalidationWorker: removes invalid entries from the provider, on one background thread.
 //
-// It retries failed deletes. After a directory was removed or renamed, it sweeps a provider that can enumerate its
-// entries. Both only free space and remove deleted data, because lookups reject these entries anyway.
-// Bounds: at most `max_pending` deletes and as many directories. Further entries stay until the provider evicts them.
+// It retries failed deletes. After a directory was removed or renamed, it also "sweeps" the provider: it enumerates the
+// entries and deletes the invalid ones, if the provider supports that. Lookups reject these entries anyway, so both
+// tasks only free space and remove the cached copies of deleted data.
+// Bounds: at most `max_pending` deletes and as many removed directories are queued. If a queue is full, the invalid
+// entries may stay until the provider evicts them.
 // Thread-safety: all methods may be called from any thread. No lock is held across a provider call.
 #pragma once
 
@@ -26,8 +28,9 @@ struct InvalidationConfig {
   size_t max_pending = 65'536;  // deletes that wait for a retry; further ones are dropped
   int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
   int64_t retry_max_ms = 5'000;
-  int64_t sweep_interval_ms = 30'000;  // between sweeps for stale entries; 0 = only after `sweep_records`
-  size_t sweep_records = 4'096;        // removed directories that trigger a sweep
+  // The minimum time between sweeps. With 0, a sweep starts only when `sweep_records` is reached.
+  int64_t sweep_interval_ms = 30'000;
+  size_t sweep_records = 4'096;  // a sweep starts at once when this many removed directories are queued
 };
 
 class InvalidationWorker {
@@ -36,7 +39,7 @@ class InvalidationWorker {
   InvalidationWorker(const InvalidationConfig& config, const CacheClock& clock, CacheTiers& tiers,
                      BackendRegistry& backends, CacheCounters& counters);
 
-  // Deletes `key` until the provider confirms it, with exponential backoff.
+  // Retries the delete of `key` in the background, with exponential backoff, until the provider confirms it.
   void retry_delete(const CacheKey& key);
   // Schedules a sweep for a subtree that this process has removed or replaced.
   void sweep_later(ObjectId subtree);
@@ -67,13 +70,15 @@ class InvalidationWorker {
   BackendRegistry& backends_;
   CacheCounters& counters_;
 
-  std::atomic<size_t> pending_{0};  // retries_, and the one being attempted; changed under the mutex
+  // The number of deletes in retries_, plus the delete that is being attempted. It is changed only under the mutex.
+  std::atomic<size_t> pending_{0};
   Mutex mutex_;
   CondVar idle_;
   std::multimap<int64_t, Retry> retries_ RAGFS_GUARDED_BY(mutex_);  // by their monotonic due time
   Subtrees unswept_ RAGFS_GUARDED_BY(mutex_);
   int64_t swept_ns_ RAGFS_GUARDED_BY(mutex_);  // the start of the last sweep
-  // If its thread cannot be started, the work waits for the next delete or sweep.
+  // If the task's thread cannot be started, the queued work waits. The next retry_delete() or sweep_later() tries to
+  // start the thread again.
   PeriodicTask task_{"ragfs-cleanup", [this] { return run(); }};
 };
 

@@ -86,7 +86,8 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
   step_ = Step::published;
   RAGFS_PAUSE_POINT("mutation.before_publish");
   const Stamp stamp = committed_ ? committed_->stamp : Stamp();
-  // Without a log, every hit is revalidated, so storing a value that has been replaced does no harm.
+  // Epoch 0 means that there is no log. The values may then be stored even if another write has replaced them, because
+  // every hit is revalidated.
   const bool may_store = committed_ && (committed_->may_store || stamp.epoch == 0);
   if (!may_store) values = {};
   const Result<void> published = writer_.publish(plan_, stamp, values, deadline);

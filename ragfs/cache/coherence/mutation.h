@@ -6,9 +6,10 @@
 //
 //   lock() -> begin() -> the caller's backend call -> commit() -> publish() -> the destructor unlocks
 //
-// The locks (BackendCacheState::mutation_locks) keep this process's writes of one file apart, so that each can store
-// its value. Validity depends only on the log. If an exception skips commit(), the destructor commits. Thread-safety:
-// belongs to one thread.
+// The locks (BackendCacheState::mutation_locks) serialize this process's writes of one file, so that each write can
+// store its content in the cache. The validity of entries does not depend on these locks, but only on the invalidation
+// log. If an exception skips commit(), the destructor commits.
+// Thread-safety: belongs to one thread.
 #pragma once
 
 #include <memory>
@@ -28,9 +29,9 @@ namespace ragfs {
 class Mutation {
  public:
   struct Outcome {
-    bool succeeded = false;  // for at least one item; the caller will acknowledge it
-    // The call timed out, and the backend may still apply it. The objects then keep an open intent for the backend's
-    // FileSystemTraits::late_apply_bound_ms.
+    bool succeeded = false;  // true if at least one item succeeded, which the caller will report to its user
+    // True if the backend call timed out and the backend may still apply it. The intent for the affected objects then
+    // stays open for the backend's FileSystemTraits::late_apply_bound_ms.
     bool may_apply_late = false;
     IntentLock::Wait late_request_wait = IntentLock::Wait::by_caller;  // see wait_for_late_requests()
   };
@@ -43,28 +44,33 @@ class Mutation {
 
   // Takes the plan's locks. Errors: timeout, would_block (too many waiters), unavailable (strict mode).
   Result<void> lock(Deadline deadline);
-  // Appends the intent: no process serves or fills the affected objects until commit(). `stores_values`: publish() may
-  // receive values. Errors: timeout, unavailable, lock_conflict; the backend must then not be called.
+  // Appends the intent to the invalidation log, so that no process serves or stores the affected objects until
+  // commit(). `stores_values` must be true if the caller may pass values to publish().
+  // Errors: timeout, unavailable, lock_conflict. After an error, the caller must not call the backend.
   Result<void> begin(bool stores_values, Deadline deadline);
-  // Between begin() and commit(): the value for Context::locks.intent. nullptr unless the backend is an object store.
+  // Returns the value for Context::locks.intent, which is valid between begin() and commit(). It is nullptr unless the
+  // backend is an object store.
   IntentLock* intent_lock() const { return intent_lock_.get(); }
   // Adds the subtree at `directory` and the listings above it to the commit. It is for changes that only the backend
   // call reveals, such as a write through a symlink.
   void discover(PathView directory);
   // Invalidates the affected objects. Required even if the backend call failed, because it may have changed something.
   void commit(Outcome outcome);
-  // After commit(): its stamp, if begin() had `stores_values` and no other mutation of the affected files or of an
-  // enclosing subtree can have followed the backend call.
+  // Call this after commit(). Returns the stamp of the commit if the affected files are certainly still as this
+  // mutation left them: no other mutation of these files or of an enclosing subtree can have come after our backend
+  // call. Returns nullopt otherwise, or if begin() was called without `stores_values`.
   std::optional<Stamp> undisturbed_commit() const {
     RAGFS_DCHECK(step_ >= Step::committed);
     return committed_ && committed_->may_store ? std::optional(committed_->stamp) : std::nullopt;
   }
-  // Stores `values`, the new contents of written files, unless another mutation may have replaced them. Deletes the
-  // other affected entries. Errors: cache_not_updated, if the commit failed or, in strict mode, the provider did.
+  // Stores `values`, the new contents of written files, unless another mutation may have overwritten these files.
+  // Deletes the other affected entries.
+  // Errors: cache_not_updated, if the commit has failed or if, in strict mode, a provider call has failed.
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);
-  // After commit(): waits up to 12 s, until no unanswered request can undo a later mutation. Errors: timeout.
+  // Call this after commit(). A request of this mutation that got no reply may still reach the backend and undo a later
+  // mutation. Waits until that is no longer possible, for up to 12 s. Errors: timeout.
   Result<void> wait_for_late_requests(Deadline deadline) const;
-  // Makes that wait last at least until `end`.
+  // Makes wait_for_late_requests() wait at least until `end`.
   void extend_wait(Deadline end) {
     if (end.at_monotonic_ns() > settled_.at_monotonic_ns()) settled_ = end;
   }

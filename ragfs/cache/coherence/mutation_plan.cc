@@ -16,7 +16,7 @@ MutationPlan::MutationPlan(BackendCacheState& backend, const FileSystemTraits& t
 
 void MutationPlan::add(PathView path, ObjectKind kind) {
   const ObjectId id = backend_.object_id(path, kind);
-  // A rename within one directory affects its listing twice.
+  // Skip duplicates. For example, a rename within one directory affects that directory's listing twice.
   const auto is_same = [&](const AffectedObject& known) { return known.id == id && known.path == path; };
   if (std::ranges::none_of(objects_, is_same)) objects_.push_back({path, kind, id});
 }
@@ -52,7 +52,7 @@ void MutationPlan::affect_ancestors(PathView path) {
   if (!rule_enabled(Rule::kCreatedAncestors)) return;
   for (PathView at = path; !at.is_root();) {
     at = at.parent();
-    add(at, ObjectKind::listing);  // also invalidates its negative entry
+    add(at, ObjectKind::listing);  // This also invalidates a cached "not found" for that directory.
   }
 }
 
@@ -77,7 +77,7 @@ bool MutationPlan::is_lock_file(PathView path) const {
 size_t MutationPlan::kept_listing_levels() const {
   if (!traits_.has_prefix_directories()) return 0;
   const PathView top = common_ancestor();
-  // The parent's listing may show the name of deleted data.
+  // If the mutation may remove `top`, do not keep its parent's listing, which would still hold the removed name.
   const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
   if (may_remove_top && !top.is_root() && !is_lock_file(top)) return top.depth() - 1;
   return top.depth();
@@ -88,7 +88,8 @@ std::vector<ObjectId> MutationPlan::chain() const {
   std::vector<ObjectId> ids;
   PathView dir = common_ancestor();
   if (!dir.is_root() && affects(dir, ObjectKind::file)) {
-    // This path is itself changed. If it is a plain file, no marker applies to the listing of its parent.
+    // The mutation changes `dir` itself, so the chain continues at the parent. If `dir` is an ordinary file, no marker
+    // precedes the parent's listing, which means that this listing may have changed in any way.
     if (is_lock_file(dir)) {
       ids = {std::to_underlying(ChainMarker::child_is_unlisted)};
     } else if (affects(dir, ObjectKind::listing)) {
@@ -110,7 +111,8 @@ std::vector<ObjectId> MutationPlan::log_objects() const {
   std::vector<ObjectId> ids = unordered_log_objects();
   if (!traits_.has_prefix_directories()) return ids;
   const std::vector<ObjectId> tail = chain();
-  if (ids.size() + tail.size() > kMaxLogObjects) return ids;  // the chain only saves requests
+  // Omit the chain if it does not fit. It only saves backend requests, and correctness does not depend on it.
+  if (ids.size() + tail.size() > kMaxLogObjects) return ids;
   std::erase_if(ids, [&](ObjectId id) { return std::ranges::find(tail, id) != tail.end(); });
   ids.insert(ids.end(), tail.begin(), tail.end());
   return ids;
@@ -132,7 +134,8 @@ std::vector<ObjectId> MutationPlan::unordered_log_objects() const {
   return ids;
 }
 
-// The subtrees also cover a write of the same file through a symlink, which commits the subtree of its real location.
+// The result includes the subtrees in order to detect a concurrent write of the same file through a symlink. Such a
+// write does not name the file in the log, but commits the subtree that contains the file's real location.
 std::vector<ObjectId> MutationPlan::covering_objects() const {
   std::vector<ObjectId> ids;
   for (const AffectedObject& object : objects_) {

@@ -1,8 +1,8 @@
 // MutationPlan: the paths that one mutation locks and the cache entries that it invalidates.
 //
 // The plan only collects them; Mutation takes the locks and appends to the log. To "affect" an entry is to add it to
-// the entries that will be invalidated. These must not depend on a lookup in the backend: the locks do not exclude
-// other processes, so its result may be outdated by the time of the backend call.
+// the entries that will be invalidated. The set of affected entries must not depend on a lookup in the backend. The
+// locks do not exclude other processes, so the result of a lookup may be outdated by the time of the backend call.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -28,16 +28,18 @@ class MutationPlan {
   MutationPlan(BackendCacheState& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
-  // These three also affect the parent's listing. With POSIX directories, they affect the grandparent's
-  // listing, which shows the parent's times. With implicit or unspecified ones, they call affect_ancestors().
+  // The next three methods also affect the listing of the parent of `path`. If the backend has POSIX directories, they
+  // affect the grandparent's listing too, because it shows the parent's times. If the backend's directories are
+  // implicit or unspecified, they call affect_ancestors().
   void affect_file(PathView path);     // the file entry of `path`, which is or becomes a file
   void affect_path(PathView path);     // the file entry and the listing of `path`, which may be a directory
   void affect_subtree(PathView path);  // like affect_path(), plus all entries below `path`
   // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
   // last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
-  // Declares that the affected subtree at `path` probably has entries. A sweep then deletes them.
-  // Their validity does not depend on the sweep, so the caller may use a lookup to decide.
+  // Declares that the cache probably holds entries in the affected subtree at `path`, so that InvalidationWorker
+  // deletes them later. The commit invalidates these entries even without this call, so the caller may base the call on
+  // a lookup in the backend.
   void expect_entries_below(PathView path) { directories_.push_back(path); }
   // Declares that the operation removes nothing, so that all directories above its paths remain.
   void declare_no_removal() { effect_on_ancestors_ = ChainMarker::child_may_appear; }
@@ -48,14 +50,15 @@ class MutationPlan {
   std::span<const AffectedObject> objects() const { return objects_; }
   std::span<const PathView> directories() const { return directories_; }  // from expect_entries_below()
 
-  // The objects for a log entry: at most kMaxLogObjects, which together cover all affected ones. In an object
-  // store, they end with a chain (listing_history.h).
+  // Returns the objects that the intent and the commit name in the log. There are at most kMaxLogObjects, and together
+  // they cover all affected objects. In an object store, the list ends with a "chain", which describes how each
+  // ancestor's listing may change (listing_history.h).
   std::vector<ObjectId> log_objects() const;
-  // The affected listings of directories whose depth is below this number are probably unchanged. They are not deleted,
-  // so that recheck_listing() finds them.
+  // Returns a depth. The affected listings of directories with a smaller depth are probably unchanged. CacheWriter does
+  // not delete them, so that recheck_listing() can find and reuse them.
   size_t kept_listing_levels() const;
-  // The affected files and the subtrees at and above them. If another mutation names one of these while this one runs,
-  // only the backend knows which came last.
+  // Returns the affected files and the subtrees at and above them. If a concurrent mutation names one of these objects,
+  // the log does not show which mutation reached the backend last, so the written content must not be cached.
   std::vector<ObjectId> covering_objects() const;
 
  private:
@@ -66,7 +69,7 @@ class MutationPlan {
   bool affects(PathView path, ObjectKind kind) const;
   bool is_lock_file(PathView path) const;
   std::vector<ObjectId> unordered_log_objects() const;
-  // The listings at and above the common ancestor, with their markers.
+  // Returns the listings at and above common_ancestor(), with the ChainMarkers between them (listing_history.h).
   std::vector<ObjectId> chain() const;
 
   BackendCacheState& backend_;

@@ -1,7 +1,8 @@
 // OwnWrites: the versions of the files that this process wrote last.
 //
-// inotify also reports this process's writes. Comparing versions recognizes them, so that they stay cached. The table
-// has a fixed size. A file that loses its slot to another one is revalidated like an outside change.
+// inotify also reports the writes of this process. If the reported file still has the version in this table, the event
+// came from our own write, and the file's entry stays valid. The table has a fixed size. If another file has taken a
+// file's slot, the event is treated as an outside change, and the entry is revalidated.
 // Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
 

@@ -14,8 +14,10 @@ class ScanListener {
   enum class Event : uint8_t {
     stored,
     used,
-    needs_revalidation,  // a reader found an entry that is too old, below the floor, or of another epoch
-    outside_change,      // this node has found one in an exclusive mount
+    // A reader has found an entry that is too old, is from before a part of the log that this process may have missed
+    // (below the floor), or is of another epoch.
+    needs_revalidation,
+    outside_change,  // this process has found a change by another program in an exclusive mount
   };
 
   virtual ~ScanListener() = default;

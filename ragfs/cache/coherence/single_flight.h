@@ -1,12 +1,14 @@
 // InflightTable: single-flight for backend reads. Concurrent misses of one key share one read, called a flight.
 //
-// The first reader (the leader) reads the backend, and the others (followers) receive its result or error. A reader may
-// join only a flight whose stamp is still valid, or that began after the reader did, so it never gets data from before
-// a completed mutation. Otherwise it leads a new flight. The old flight's followers keep the old result, which is valid
-// for them.
+// The first reader (the leader) reads the backend, and the others (followers) receive its result or error. A reader
+// must never get data from before a mutation that had completed when the reader started. It may therefore join a flight
+// only if the flight's stamp is still valid, or if the flight began after the reader did. Otherwise the reader leads a
+// new flight, which replaces the previous flight in the table. The followers of the previous flight still get that
+// flight's result, which was valid when they joined.
 //
-// A leader is also replaced after `leader_timeout_ms`. A follower that times out does not start a second read. If a
-// leader ends without a result, its followers get the error `internal`.
+// A new reader also starts a new flight if the leader has been reading for longer than `leader_timeout_ms`. A follower
+// that times out fails, and does not start a second read. If a leader ends without a result, its followers get the
+// error `internal`.
 // Bounds: at most `max_flights` keys. Further readers get the role `overflow` and read the backend directly.
 // Thread-safety: all methods may be called from any thread. No lock is held while a leader reads.
 #pragma once
@@ -33,13 +35,13 @@ namespace ragfs {
 struct InflightLimits {
   size_t max_flights = 4096;
   int64_t leader_timeout_ms = 30'000;  // a leader older than this is replaced
-  // The maximum wait of a follower. It exceeds the time for which a backend waits for the end of an outage by default,
-  // so that a follower does not fail while its leader can still succeed.
+  // The maximum wait of a follower. The default is longer than the default time for which a backend retries during an
+  // outage, so that a follower does not fail while its leader can still succeed.
   int64_t follower_timeout_ms = 90'000;
 };
 
 struct InflightCounts {
-  LatencyHistogram waits;  // of followers
+  LatencyHistogram waits;  // how long the followers have waited
   std::atomic<uint64_t> leaders{0};
   std::atomic<uint64_t> followers{0};
   std::atomic<uint64_t> follower_timeouts{0};
@@ -63,8 +65,9 @@ class Flight {
  public:
   Flight(const FlightKey& key, Stamp stamp, int64_t began_ns) : key_(key), stamp_(stamp), began_ns_(began_ns) {}
 
-  // Called only by the leader; later calls are ignored. `aliased`: the path has other names, whose mutations leave no
-  // record for it. FillCoordinator then decides for each follower whether it may use the result.
+  // Sets the result and wakes the followers. Only the leader calls it, and all calls after the first are ignored.
+  // `aliased` means that the file also has other paths, through links, so the log may not show its mutations under this
+  // path. FillCoordinator then decides for each follower whether that follower may use the result.
   void publish(const Result<T>& result, bool aliased) {
     if (done_.is_set()) return;
     result_.emplace(result);
@@ -77,7 +80,7 @@ class Flight {
 
   // The key's path is valid only while the flight is in the table.
   const FlightKey& key() const { return key_; }
-  Stamp stamp() const { return stamp_; }  // from before the leader's read
+  Stamp stamp() const { return stamp_; }  // taken before the leader's backend read
   int64_t began_ns() const { return began_ns_; }
 
  private:
@@ -133,9 +136,10 @@ class InflightTable {
 
   explicit InflightTable(InflightLimits limits = {}) : limits_(limits) {}
 
-  // Joins a flight if `is_valid(its stamp)`, which must not block, and otherwise starts one with `stamp`. `now_ns` must
-  // always come from the same clock. Flights of age `max_age_ns` or more are not joined: they could hide an outside
-  // change for too long. Neither is `excluded`.
+  // Joins the running flight of `key` if `is_valid` accepts that flight's stamp, and otherwise starts a flight with
+  // `stamp`. `is_valid` must not block, and `now_ns` must always come from the same clock.
+  // A flight whose age is `max_age_ns` or more is not joined, because it could hide an outside change for too long. The
+  // flight `excluded` is not joined either.
   template <typename IsValid>
   Entry enter(const FlightKey& key, Stamp stamp, int64_t now_ns, int64_t max_age_ns, const IsValid& is_valid,
               const Flight<T>* excluded = nullptr) {
@@ -162,8 +166,8 @@ class InflightTable {
     return lead(shard.slots.back().flight);
   }
 
-  // Waits until `deadline` for the present flight of `key`, and returns it, or nullptr. Any other flight that enter()
-  // finds afterwards has begun after the start of this call.
+  // Waits until the running flight of `key` has a result, or until `deadline`. Returns that flight, or nullptr if there
+  // is none. Any other flight that enter() finds afterwards has begun after the start of this call.
   std::shared_ptr<Flight<T>> await_present_flight(const FlightKey& key, Deadline deadline) {
     std::shared_ptr<Flight<T>> flight;
     {

@@ -1,4 +1,5 @@
-// validate_entry(): adds the rules for an entry's age to the verdict of the log (docs/internals/consistency.md).
+// validate_entry(): decides whether an entry is valid. It combines the result from the invalidation log with the rules
+// for the entry's age (docs/internals/consistency.md).
 //
 // Thread-safety: pure functions; they may be called from any thread.
 #pragma once
@@ -15,7 +16,8 @@ Stamp stamp_of(const Header& entry) {
 }
 
 // `at` must belong to a mount.
-// `by_log` compares the entry's stamp with the records of its object and of the enclosing subtrees.
+// `by_log` is the result of comparing the entry's stamp with the logged changes of its object and of the enclosing
+// subtrees.
 // An entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
 template <typename Header>
 Validity validate_entry(const CachePath& at, const Header& entry, Validity by_log) {

@@ -11,10 +11,10 @@ namespace ragfs {
 namespace {
 
 constexpr uint32_t kFirstFetchEntries = 1'000;  // one page of an S3 listing
-constexpr uint32_t kFetchGrowth = 10;           // of the limit, after a remote directory has exceeded it
-constexpr size_t kPackedEntryBytes = 40;        // without the name
+constexpr uint32_t kFetchGrowth = 10;           // multiplies the entry limit when a remote directory exceeds it
+constexpr size_t kPackedEntryBytes = 40;        // the size of one entry of a cached listing, without its name
 constexpr size_t kTypicalEntryBytes = 84;
-constexpr size_t kMaxAncestors = 8;  // searched for one path
+constexpr size_t kMaxAncestors = 8;  // the number of ancestors that are searched for one path
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
@@ -22,9 +22,9 @@ constexpr size_t kLocalEntriesPerMiss = 16;
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
 constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
-constexpr size_t kMaxStatsBetweenFetches = 4;  // of a recheck that a call waits for
+constexpr size_t kMaxStatsBetweenFetches = 4;  // the most stats in one recheck_between_fetches()
 
-// In PathHints; not 0 if a recheck of `dir` has failed since its last fetch.
+// Returns the key in PathHints whose value is nonzero if a recheck of `dir` has failed since its last fetch.
 uint64_t failed_recheck_key(const CachePath& dir) { return mix64(dir.absence_id() + 1); }
 
 CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
@@ -92,7 +92,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
     if (says_directory(answer)) {
       directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
-    // If the parent's listing cannot answer, no other one can.
+    // If the parent's listing is cached but cannot answer, no other listing can, so there is nothing to fetch.
     return {std::move(answer), child == path ? path : path.parent()};
   }
   return {std::nullopt, path.parent()};
@@ -140,7 +140,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     return std::nullopt;
   }
   if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
-  // Start above the ancestors that were missing last time. The hint is restored if they still are.
+  // Start the fetch above the ancestors that were missing last time. Their hints are cleared here, and fetch_upward()
+  // sets the hint again for an ancestor that is still missing.
   PathView dir = found.to_fetch;
   PathView above = dir;
   for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above, ObjectKind::listing);
@@ -152,9 +153,11 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
   const Stamp start = target.view().now();
   CachedStat answer = fetch_upward(ctx, path, dir);
   if (says_directory(answer)) {
-    // MinIO lists the name of a file as a directory while it creates or deletes that file.
+    // Do not trust the listing if the path was mutated during the fetch. MinIO lists the name of a file as a directory
+    // while it creates or deletes that file.
     if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
-    // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
+    // Call find() only because it adds the directory to KnownDirectories. Adding needs a stamp, which the cached copy
+    // of the listing has, but the result of the fetch does not.
     if (directories_.is_enabled()) (void)find(ctx, target);
   }
   return remember(target, std::move(answer));
@@ -166,7 +169,9 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
     if (!listing) {
       if (!is_absence(listing.error().code) || dir.is_root()) return answer;
-      answer = cached_not_found(path);  // continue, to cache a listing that answers later calls
+      // `dir` is missing, so `path` is missing too. Continue with the parent anyway, in order to cache a listing that
+      // answers later calls.
+      answer = cached_not_found(path);
       continue;
     }
     const PathView child = child_toward(dir, path);
@@ -175,7 +180,8 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
     return listed ? listed : answer;
   }
-  // No cacheable ancestor is near enough, so repeating the search would not help.
+  // No ancestor within kMaxAncestors levels exists and is cacheable. Repeating the search would not help, so suspend
+  // the fetches of the parent.
   hints_.set(~history_key(path.parent()), kMissesIfUncacheable);
   return answer;
 }
@@ -198,7 +204,7 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
                                                        size_t max_stats, size_t max_entries) {
   std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats, max_entries);
-  // A recheck keeps the listing's age, which may be too high to prove that this path is absent.
+  // A recheck does not reset the listing's age, so the listing may be too old to prove that `path` is absent.
   if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
   hints_.set(failed_recheck_key(dir), 0);
   return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
@@ -206,14 +212,14 @@ std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const
 
 std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
                                                                        PathView path) {
-  // Even a recheck that fails reads the whole listing.
+  // Do not repeat a failed recheck, because each attempt reads the whole cached listing.
   if (!traits_.has_prefix_directories() || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
   std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
   if (!listing) hints_.set(failed_recheck_key(dir), 1);
   return listing;
 }
 
-// If another fetch is running, the next miss tries again.
+// Does nothing if another background fetch is running. The next miss in `dir` then tries again.
 void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
   (void)background_.try_start([this, path = Path(dir), limit] {
     Context ctx;
@@ -225,7 +231,8 @@ void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
 Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
                                                       uint32_t limit) {
   if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
-  // The listing could not be stored while a mutation of one of its entries is running.
+  // Do not fetch while one of the directory's entries is being mutated, because the listing could not be stored. The
+  // exception is a mutation after which a recheck can still use the listing.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Validity::open_intent && !may_pass_recheck(dir, now)) {
     return fail_at(ErrorCode::would_block, dir.path);
@@ -240,7 +247,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
         entries / (traits_.costs.at_least(CallCost::round_trip) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
     uint64_t bytes = 0;
     for (const FileInfo& entry : **listing) bytes += kPackedEntryBytes + entry.name.size();
-    // A backend may ignore the limit and return more.
+    // Test the number of entries too, because a backend may ignore `limit` and return more.
     hints_.set(key, static_cast<uint32_t>(cost) + (entries > limit || bytes > max_bytes ? kMissesIfUncacheable : 0));
   } else if (listing.error().code == ErrorCode::too_large && traits_.costs.at_least(CallCost::round_trip) &&
              limit < max_bytes / kTypicalEntryBytes) {
@@ -268,7 +275,7 @@ Absence AncestorListings::find_absence(const Context& ctx, const CachePath& targ
 }
 
 void AncestorListings::on_not_found(const Context& ctx, const CachePath& target) {
-  if (hints_.get(target.absence_id()) >= kAbsent) return;  // find_absence() has tried
+  if (hints_.get(target.absence_id()) >= kAbsent) return;  // find_absence() has already tried to fetch a listing.
   hints_.set(target.absence_id(), kAbsent);
   if (lists_at_first_miss_) (void)fetch(ctx, target);
 }

@@ -5,14 +5,16 @@
 //
 // If no cached listing answers, the class may fetch one: it lists the directory in the backend and caches the result.
 // That costs more than a stat, but also answers later calls for the other names. Heuristics decide when to fetch:
-// - S3 and databases are listed at the first miss, because a small listing costs about as much as a stat. A local
-//   directory is listed when a path misses again. Its first read never uses a listing, and so finds a file that another
-//   program has just created.
-// - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
-// - The first fetch stops at 1,000 entries. In a remote backend, further misses raise that limit tenfold each time.
-//   Those longer fetches run in the background, one at a time, and no call waits for them.
+// - In S3 and in databases, the directory is fetched at the first miss, because a small listing costs about as much as
+//   a stat. A local directory is fetched only when the same path misses again. The first read of a local path therefore
+//   never uses a listing, and finds a file that another program has just created.
+// - After a fetch, the directory is not fetched again until the misses in it have cost as much as that fetch.
+// - The first fetch stops at 1,000 entries. If a directory in a remote backend has more, each later fetch has ten times
+//   the previous limit. These longer fetches run in the background, one at a time, and no call waits for them.
 // - A directory that is too large or cannot be cached is not fetched during the next 10,000 misses in it.
-// Each search first asks KnownDirectories. If a listing shows that the path is a directory, it is added there.
+//
+// Each search asks KnownDirectories before it uses listings. If a listing shows that the path is a directory, the path
+// is added to KnownDirectories.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -32,9 +34,10 @@ using CachedStat = std::optional<Result<FileInfo>>;
 
 // What the listings say about a path that is about to be read.
 enum class Absence : uint8_t {
-  unproven,  // it exists, or that is unknown
+  unproven,  // the path exists, or the listings do not show whether it exists
+  // The path is absent according to a listing that was already cached.
   cached,
-  fetched,  // it is absent, and the call has waited for a listing
+  fetched,  // the path is absent according to a listing that this call had to fetch
 };
 
 // All methods require that the mount serves the path and that the call does not bypass the cache.
@@ -43,34 +46,39 @@ class AncestorListings {
   AncestorListings(MountCacheState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
                    KnownDirectories& directories);
 
-  // These two use only listings in this process's memory, and never block.
+  // try_stat() and try_not_found() use only listings in this process's memory, and never block.
   CachedStat try_stat(PathView path) const;
   bool try_not_found(const CachePath& target) const;
-  // Also uses the provider, but not the backend.
+  // Like try_stat(), but also looks for listings in the provider, and may block. It does not list the backend.
   CachedStat find(const Context& ctx, const CachePath& target);
-  // After find() has failed: lists ancestors in the backend, if that is worthwhile.
+  // Call this after find() has returned no answer. Lists ancestors of `target` in the backend, if the heuristics above
+  // allow that, and answers from the result.
   CachedStat fetch(const Context& ctx, const CachePath& target);
 
-  // Call before the backend reads or lists `target`. Fetches a listing only if an earlier call found the path absent.
+  // Call this before reading or listing `target` in the backend, to learn whether listings prove that it is absent. It
+  // fetches a listing only if an earlier call found the path absent.
   Absence find_absence(const Context& ctx, const CachePath& target);
-  // Call if that backend call has returned not_found, so that find_absence() can answer the next one.
+  // Call this if the backend's read or listing of `target` has returned not_found, so that find_absence() can answer
+  // the next call for that path.
   void on_not_found(const Context& ctx, const CachePath& target);
 
-  // Answers from one listing. Empty if it cannot; see judge().
+  // Answers a stat of `path` from its parent's listing. The result is empty if that listing cannot answer; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
   bool lists_at_first_miss() const { return lists_at_first_miss_; }
-  // Interrupts the background fetch, and waits for it. Final.
+  // Interrupts the background fetch and waits for its end. No background fetch starts afterwards.
   void stop() { background_.stop(); }
 
  private:
   // The outcome of the last calls for a path. The code compares these values by their order.
   // - kMissed: a stat of this local path has missed once, so the next miss fetches a listing.
   // - kAbsent: the path did not exist.
-  // - kAbsentAncestor: it did not exist when a path below it was searched, so the next fetch starts above it.
+  // - kAbsentAncestor: the path did not exist when a path below it was searched. The next fetch for a path below it
+  //   therefore starts at its parent.
   enum History : uint32_t { kNothing, kMissed, kAbsent, kAbsentAncestor };
   struct Search {
     CachedStat answer;
-    PathView to_fetch;  // the directory whose listing would probably answer; the path itself if none would
+    // The directory whose listing would probably answer. If no listing would, this is the searched path itself.
+    PathView to_fetch;
   };
 
   // Answers from the nearest ancestor with a cached listing. `find_listing(dir)` returns a valid listing or nothing.
@@ -78,17 +86,20 @@ class AncestorListings {
   Search search(PathView path, const Find& find_listing) const;
   Search search_memory(PathView path) const;
   // Derives the stat result of `path` from one listing. `child` is `path` or an ancestor of it, and `entry` is the
-  // entry of `child` in that listing. Empty for a symlink, if `path` is below an existing directory, or if the
-  // backend's listings cannot prove the absence.
+  // entry of `child` in that listing. The result is empty in three cases: `child` is a symlink; `child` is a directory
+  // above `path`, so a deeper listing is needed; or the backend's listings cannot prove that `path` is absent.
   CachedStat judge(PathView path, PathView child, std::optional<FileInfo> entry) const;
   // Fetches the listing of `dir`, or of its nearest existing ancestor, and answers from it.
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
-  // Errors: not_found, not_a_directory; any other means that the listing is of no use.
+  // Fetches the listing of `dir` if the heuristics allow it. The errors not_found and not_a_directory mean that `dir`
+  // is no directory. Any other error means only that no usable listing is available.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
-  // Returns the invalidated listing of `dir` if it is still correct, and can answer for `path`.
+  // Returns the invalidated listing of `dir` if recheck_listing() shows that it is still correct, and if it is recent
+  // enough to answer for `path`.
   std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats,
                                        size_t max_entries = SIZE_MAX);
-  // recheck() for a directory that the call may not fetch. After a failure, it does nothing until the next fetch.
+  // Calls recheck() for a directory that the heuristics do not allow this call to fetch. After a failed recheck, it
+  // returns nullopt at once until the directory has been fetched again.
   std::optional<SharedListing> recheck_between_fetches(const Context& ctx, const CachePath& dir, PathView path);
   void fetch_in_background(PathView dir, uint32_t limit);
   // Fetches at most `limit` entries, and decides when the directory is fetched again.
@@ -100,8 +111,10 @@ class AncestorListings {
   MountCacheState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
-  // The key absence_id(), a hash of the path, holds its History. The key ~absence_id() of a directory holds the number
-  // of misses that must pass before the directory is fetched again, and mix64() of that key holds its limit.
+  // This class uses the following keys in the table, where `id` is CachePath::absence_id(), a hash of the path:
+  // - `id` holds the History of the path.
+  // - `~id` holds the number of misses that must occur in the directory before it is fetched again.
+  // - `mix64(~id)` holds the maximum number of entries for the directory's next fetch.
   PathHints& hints_;
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;

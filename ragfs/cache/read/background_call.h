@@ -19,7 +19,8 @@ class BackgroundCall {
   explicit BackgroundCall(const char* thread_name) : pool_({.name = thread_name}, [this] { run(); }) {}
   ~BackgroundCall() { stop(); }
 
-  // Returns false if the previous call has not ended, or after stop(). An exception only ends `call`.
+  // Starts `call` in the background. Returns false if the previous call has not ended, or after stop(). If `call`
+  // throws, the exception is ignored.
   bool try_start(std::function<void()> call) {
     const MutexLock lock(mutex_);
     if (call_ || !pool_.wake()) return false;
@@ -27,7 +28,7 @@ class BackgroundCall {
     return true;
   }
 
-  // Interrupts the call, and waits for it. Final.
+  // Interrupts the running call and waits for its end. No call can be started afterwards.
   void stop() {
     stop_.request();
     pool_.stop();

@@ -10,7 +10,8 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the cache or was served from memory
+// Means that a path has no lookup in the batch, because it bypasses the cache or was served from memory.
+constexpr size_t kNoSlot = SIZE_MAX;
 
 // Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
 // without being tried. Otherwise an unresponsive backend would cost one timeout per item.
@@ -95,7 +96,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   for (size_t i = 0; i < paths.size(); ++i) {
     if (slots[i] == kNoSlot) continue;
     if (lookups.is_in_blocks(slots[i])) {
-      slots[i] = kNoSlot;  // read like a single file
+      slots[i] = kNoSlot;  // A large file, which is cached in blocks, goes through ReadPath::read().
       for_backend.push_back(i);
     } else if (lookups.hit(slots[i]) != nullptr) {
       ReadPath::Found found = lookups.accept(ctx, slots[i]);
@@ -139,7 +140,8 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   lookups.run(reader_, ctx.deadline);
   std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
   if (slots.size() < 2) return;
-  std::atomic<bool> has_timed_out{false};  // a silent backend would otherwise cost one timeout per file
+  // Stop after the first timeout. Otherwise an unresponsive backend would cost one timeout per file.
+  std::atomic<bool> has_timed_out{false};
   executor_.for_each_read(mount_, slots.size(), [&](size_t i) {
     if (!has_timed_out && lookups.accept(ctx, slots[i]).timeout) has_timed_out = true;
   });

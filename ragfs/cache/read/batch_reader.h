@@ -1,7 +1,7 @@
 // BatchReader: reads, stats and listings of many paths in one cached mount.
 //
 // Each path follows the rules of ReadPath. Cached entries are fetched with one get_many, and the other paths are read
-// from the backend concurrently. A batch does not trigger read-ahead.
+// from the backend concurrently. A batch does not trigger prefetching.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -23,7 +23,8 @@ class BatchReader {
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
 
-  // Revalidates in parallel those cached files that need it, unless that would save no round trip. Reads no content.
+  // Revalidates, in parallel, the cached files among `paths` that need it. It reads only versions, not content. It does
+  // nothing if the backend is local or fewer than two files need it, because that would save no round trip.
   void revalidate(const Context& ctx, std::span<const PathView> paths);
 
   // One element per path, nullopt if its listing is not cached. Does not call the backend.

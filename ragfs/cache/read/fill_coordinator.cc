@@ -19,7 +19,8 @@
 namespace ragfs {
 namespace {
 
-// How long readers without a stamp wait for an earlier flight, in order to share the next one.
+// The longest time for which a reader without a stamp waits for the end of a running flight (a shared backend read). It
+// cannot join that flight, but it can share the next flight with the other readers that have waited.
 constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
 constexpr int kMaxRepeatedListings = 2;
 
@@ -30,17 +31,20 @@ bool has_uncacheable_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return !entry.is_cacheable(); });
 }
 
-// MinIO lists the name of a file as a directory while it creates or deletes that file.
+// True if a directory in `entries` may not really exist. MinIO lists the name of a file as a directory while it creates
+// or deletes that file.
 bool may_have_transient_directory(MountCacheState& mount, const std::vector<FileInfo>& entries) {
   return mount.backend().traits().has_prefix_directories() && std::ranges::any_of(entries, &FileInfo::is_dir);
 }
 
-// A read lease may hide the intent of that mutation, which must also keep the listing out of the cache.
+// Polls the log even if this process holds a read lease. The view may not yet show the intent of the mutation that has
+// caused a transient directory. That intent is needed to correct the listing and to keep it out of the cache.
 void learn_running_mutations(const Context& ctx, MountCacheState& mount) {
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
 }
 
-// Looks up each directory whose name has changed since `start`, and removes it unless it exists.
+// Corrects the directory entries whose path has been mutated as a file since `start`. Calls stat() for each of them,
+// and removes the entry if the path does not exist, or replaces the entry if the path is a file.
 Result<void> correct_transient_directories(const Context& ctx, MountCacheState& mount, const CachePath& listed,
                                            Stamp start, std::vector<FileInfo>& entries) {
   const auto is_doubtful = [&](const FileInfo& entry) {
@@ -48,7 +52,9 @@ Result<void> correct_transient_directories(const Context& ctx, MountCacheState& 
     const Result<Path> path = Path::join(listed.path, entry.name);
     return path && listed.view().check(listed.backend->object_id(*path, ObjectKind::file), start) >= Validity::changed;
   };
-  // One page can show the file, and the next one its directory. A lookup cannot tell that from a lasting conflict.
+  // If a name is listed both as a file and as a directory, list the directory again. One page of the listing may have
+  // shown the file and the next page its transient directory. A stat() cannot tell that case from a file and a
+  // directory that really have the same name.
   const auto is_listed_twice = [&](const FileInfo& entry) { return entry.hides_file && is_doubtful(entry); };
   for (int attempt = 0; attempt < kMaxRepeatedListings && std::ranges::any_of(entries, is_listed_twice); ++attempt) {
     RAGFS_ASSIGN_OR_RETURN(entries, mount.backend().read_dir(ctx, listed.path));
@@ -67,8 +73,9 @@ Result<void> correct_transient_directories(const Context& ctx, MountCacheState& 
   return {};
 }
 
-// An interrupt or a deadline concerns only the leader's caller. Followers that receive `cancelled` read the backend
-// themselves.
+// Passes the leader's result to its followers. If the read failed because the leader's caller was interrupted or
+// reached its deadline, that failure does not apply to the followers. They then receive `cancelled`, and read the
+// backend themselves.
 template <typename Lead, typename T>
 void publish_to_followers(const Context& ctx, Lead& lead, const Result<T>& result, bool aliased) {
   const bool was_abandoned = !result && (ctx.deadline.expired() || is_interrupted());
@@ -85,10 +92,13 @@ bool answers_follower(const Context& ctx, const Flight<T>& flight, const Result<
   if (wants_all && failed_with(ErrorCode::too_large)) return false;  // the leader had a lower limit on the size
   if (!flight.aliased()) return true;
 
-  // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
-  // therefore usable only if nothing was appended to the log between the leader's start and ours.
+  // An aliased file can be mutated through another path, and the log then shows no change for this path. The leader's
+  // result is therefore usable only if nothing at all was appended to the log between the leader's start and the
+  // follower's start.
   if (flight.stamp().position < start.position) return false;
-  // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
+  // A caller can be confined to a root directory, which decides whether it may follow a symlink, and the leader's root
+  // may differ from the follower's. A confined follower therefore cannot use the result, and no follower can use a
+  // denial.
   return !ctx.is_confined() && !failed_with(ErrorCode::permission_denied);
 }
 
@@ -102,13 +112,13 @@ void normalize_listing(std::vector<FileInfo>& entries) {
 // Outcome of single-flight admission: another caller's result, or permission to read the backend.
 template <typename T>
 struct FillCoordinator::FlightTicket {
-  Stamp start;                    // of this read
-  std::optional<ReadStart> fill;  // absent: the result is not stored
+  Stamp start;                    // the stamp at which this caller's read began
+  std::optional<ReadStart> fill;  // empty if the result must not be stored
   std::optional<typename InflightTable<T>::Lead> lead;
   DirectRead direct_read;
-  std::optional<Result<T>> result;  // present: do not read the backend
+  std::optional<Result<T>> result;  // if set, the caller returns this result and does not read the backend
   int64_t began_ns = 0;
-  bool aliased = false;  // of a listing, once it is known
+  bool aliased = false;  // for a listing: it cannot be cached because of links; set after the read
   FillKind fill_kind = FillKind::ordinary;
 };
 
@@ -136,8 +146,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
                                                         uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.start = start.stamp, .fill = start};
-  // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
-  // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
+  // Test the log's records of the path both as a file and as a listing, because followers also receive the leader's
+  // error. For example, the implicit creation of a directory changes only the listing's record, but it changes the
+  // result of reading that path as a file from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
     if (!has_stamp(start)) {
       return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
@@ -165,7 +176,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       ticket.fill.reset();  // a follower stores nothing
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       ticket.aliased = entry.flight->aliased();
-      const bool wants_all = kind == ObjectKind::file || range_hash == 0;  // not a listing with a limit
+      // This is false only for a listing with an entry limit.
+      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
       if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
@@ -216,7 +228,8 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountCacheSt
 
 Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount,
                                                      const CachePath& target, PathView descendant, size_t max_entries) {
-  // Only listings with the same limit share a flight, so that a stat never waits for all pages of a large directory.
+  // Only reads with the same `max_entries` share a flight. Otherwise a stat could join an unlimited listing, and wait
+  // for all pages of a large directory.
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
                                              mount.max_flight_age_ns(descendant), mix64(max_entries));
   Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
@@ -343,8 +356,11 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
     return false;
   }
   counters_.add(CacheCounter::revalidated);
-  if (!has_stamp(fill)) return true;  // the next read would have to revalidate the new entry too
-  // A put would write the file to the cache disk again. In a shared provider, it also saves other nodes the check.
+  // Without a stamp, do not store the entry again, because the next read would have to revalidate the new copy too.
+  if (!has_stamp(fill)) return true;
+  // If the provider is this process's cache disk, record a confirmation in memory, because a put would write the whole
+  // file to the disk again. Other providers get a put. In a shared provider, the renewed entry also saves the other
+  // processes their revalidation.
   const ProviderCapabilities& provider = tiers_.provider().capabilities();
   if (provider.by_hash && provider.outlives_process &&
       target.confirmations->add(target, ObjectKind::file, hash64(info.version), fill) !=
@@ -376,8 +392,10 @@ void FillCoordinator::store_file(const Context& ctx, MountCacheState& mount, con
     return;
   }
 
-  if (is_speculative) return;  // its blocks could evict entries that have been used
-  // The attributes come last, so that other readers join this flight until the blocks are stored.
+  // Do not store a large file speculatively, because its blocks could evict entries that have been used.
+  if (is_speculative) return;
+  // Store the blocks first and the entry with the file's attributes last. Until that entry exists, other readers miss
+  // and join this flight, instead of looking for blocks that are not stored yet.
   FileBlocks(mount, tiers_, clock_, target.path, content.meta, *ticket.fill)
       .put(range.offset, content.data.view(), 0, ctx.deadline);
   store(target, ObjectKind::file, *ticket.fill, content.meta, "", {.preferred = true}, ctx.deadline);
@@ -397,9 +415,12 @@ void FillCoordinator::store_listing(const Context& ctx, const MountCacheState& m
 void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
                             std::string_view payload, PutOptions options, Deadline deadline) {
   if (!has_stamp(fill)) {
-    if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
-  } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {  // or an intent is open
-    // A large directory with busy subdirectories would otherwise never be stored.
+    // Without a stamp and without a version, do not store the entry: neither the log nor the backend could ever confirm
+    // it.
+    if (meta.version.empty()) return;
+  } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {  // Validity::open_intent is included
+    // A mutation has intervened, so the result is normally discarded. Store a listing anyway if recheck_listing() may
+    // be able to use it. Otherwise a large directory whose subdirectories change all the time would never be cached.
     const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
     if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   }
@@ -411,8 +432,9 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   options.ttl_ms = clock_.ttl_ms();
   const CacheKey key = tiers_.key(at, kind);
   tiers_.put_near(fill.stamp, key, {header, payload}, options);
-  // The put is optional. If the lookup has just timed out, the reader should not wait for a second timeout. The next
-  // successful provider call, such as another lookup, clears this flag.
+  // Skip the put if the last provider call has failed. The put is optional, and a reader whose lookup has just timed
+  // out should not wait for a second timeout. Puts resume after the next successful provider call, such as another
+  // lookup.
   if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
   const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);

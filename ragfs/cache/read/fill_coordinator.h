@@ -6,11 +6,13 @@
 //   3. Store the result with the stamp of step 1, unless a mutation has intervened. A mutation that races with the put
 //      is harmless, because its commit has a higher position than the stamp.
 //
-// Without a current view, the stamp is empty and never valid. Files are then stored for revalidation, but listings and
-// negative entries are not. Such readers of a remote backend briefly wait for a running read, and share the next one.
+// If the view is not current, the stamp is empty and never valid. A file is then still stored, and each later read
+// revalidates it. Listings and negative entries are not stored. A reader without a stamp cannot join a read that is
+// already running, because that read may have missed a mutation. With a remote backend, such readers wait briefly for
+// the running read to end, and then share the next read.
 //
 // A "direct read" is a backend read outside single-flight. It is used, for example, while a mutation of the path is
-// running, or if the table of flights is full.
+// running, or if the table of shared reads ("flights", see single_flight.h) is full.
 // Bounds: at most `max_direct_reads` direct reads run at a time.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -36,7 +38,8 @@ namespace ragfs {
 
 using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
 
-// Removes RAGFS's own lock files, so that locking does not invalidate listings, and sorts the entries.
+// Sorts the entries and removes RAGFS's own lock files from them, so that taking a path lock does not change a cached
+// listing.
 void normalize_listing(std::vector<FileInfo>& entries);
 
 enum class FillKind : uint8_t {
@@ -46,7 +49,7 @@ enum class FillKind : uint8_t {
 
 struct Prefetched {
   uint64_t bytes = 0;
-  bool filled = false;  // by this call; false if it joined another read
+  bool filled = false;  // true if this call read the backend; false if it joined another caller's read
 };
 
 class FillCoordinator {
@@ -54,16 +57,19 @@ class FillCoordinator {
   FillCoordinator(const CacheCoreConfig& config, const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives,
                   CacheCounters& counters);
 
-  // Only reads of equal ranges share a flight. A range has no expected version, and begins at a block. It is stored if
-  // it is a whole small file, or a part of a file that is cached in blocks. Errors: timeout, the backend's.
+  // Reads a file or a range of it. Concurrent reads share a flight only if their ranges are equal. `range` must have no
+  // expected version, and must begin at a block boundary. The result is stored if it is a whole small file, or a part
+  // of a file that is cached in blocks. Errors: timeout, the backend's.
   Result<FileContent> read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 const ReadRange& range = {});
   Result<SharedListing> read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target);
-  // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
-  // Errors: as read_dir(); not_supported if the listing is aliased; too_large (`max_entries`).
+  // Like read_dir(), for a caller that wants to find the path `descendant` in the listing. It joins a flight only
+  // within the age limit of `descendant` (MountCacheState::max_flight_age_ns()).
+  // Errors: those of read_dir(); not_supported if the listing cannot be cached because of links; too_large if it has
+  // more than `max_entries` entries.
   Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                       PathView descendant, size_t max_entries);
-  // See listing_recheck.h. A result saves read_dir().
+  // See listing_recheck.h. If this returns a listing, the caller need not call read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                   size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
     return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
@@ -71,14 +77,16 @@ class FillCoordinator {
   // Like read_file() or read_dir(), for a caller that does not need the data.
   Result<Prefetched> prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target, ObjectKind kind,
                               FillKind fill_kind = FillKind::ordinary);
-  // FileSystem::read_dirs_below() as one fill. Empty after an error.
+  // Calls FileSystem::read_dirs_below() and caches the returned listings, all with the same stamp. Returns no listings
+  // after an error.
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountCacheState& mount, PathView dir,
                                                 const ListingRange& range);
-  // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
+  // Returns the result of `read_backend`. If that is not_found, caches the absence for `ttl_ms`. It caches no content.
   Result<FileContent> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
                                            const std::function<Result<FileContent>()>& read_backend);
-  // Completes a revalidation: a backend read that began at `fill` has found the version with `version_hash`, or none
-  // if that is 0. Returns true if that confirms the file `entry`, which then takes the stamp and the age of `fill`.
+  // Completes the revalidation of the cached file `entry`. The caller's backend read began at `fill`, and found the
+  // version with `version_hash` (0 = it found no version). Returns true if this confirms the entry. Later lookups then
+  // use the stamp and the time of `fill` for the entry.
   bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill);
 
@@ -86,12 +94,14 @@ class FillCoordinator {
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
   const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }
 
-  // Step 1 of a fill.
+  // Step 1 of a fill (see the top of this file): returns the stamp and the time. Call it before reading the backend.
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
-  // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
+  // Step 3 of a fill: stores the listing, if the mount's policy allows it. `entries` must have passed through
+  // normalize_listing().
   void store_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target, const ReadStart& fill,
                      const std::vector<FileInfo>& entries, FillKind fill_kind = FillKind::ordinary);
-  // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
+  // Stores `listing` again with the new `stamp`, but does not reset its age. The caller must know that the listing
+  // includes every commit up to `stamp`.
   void restamp_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target, Stamp stamp,
                        const CacheHit& listing);
 
@@ -103,9 +113,10 @@ class FillCoordinator {
   template <typename T>
   struct FlightTicket;
 
-  // Steps 1 and 2, up to the backend read. A follower waits here, and its ticket holds the leader's result. Otherwise
-  // the ticket permits a read, as a leader or directly, or holds a timeout. `range_hash` identifies a file's range or a
-  // listing's limit, and is 0 for the whole object.
+  // Performs steps 1 and 2 of a fill, except for the backend read itself. A follower waits here, and its ticket holds
+  // the leader's result. Any other ticket either permits a backend read, as a leader or as a direct read, or holds a
+  // timeout error. `range_hash` identifies the range of a file or the entry limit of a listing, and is 0 for the whole
+  // object.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountCacheState& mount, const CachePath& target, ObjectKind kind,
                         InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);

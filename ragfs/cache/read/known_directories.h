@@ -1,19 +1,21 @@
-// KnownDirectories: remembers that directories exist, while files in and beside them change.
+// KnownDirectories: remembers that directories exist, even while the files in them or next to them change.
 //
 // This saves a backend request when a writer checks that a parent directory exists. Cached listings cannot do that
-// reliably: in an object store, every mutation invalidates the listings of all its ancestors. A directory there may
-// also disappear with its last key. An entry of this table therefore consists of two facts. Each has a stamp that is
-// validated against the invalidation log:
-// - The path is a directory. This ends with a mutation of that path or of an enclosing subtree.
-// - A "known path" at or below the path exists, so the directory has not disappeared with its last key. This ends
-//   with a mutation of the known path, of anything below it, or of an enclosing subtree.
-// The first known path is the directory itself. Each file or directory that this process creates below it becomes the
-// next one. For example, a write of /a/b.md ends the second fact for /a, but /a/b.md then proves that /a exists.
-// That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
+// reliably: in an object store, every mutation invalidates the listings of all its ancestors. A directory in an object
+// store may also disappear when its last key is removed. An entry of this table therefore consists of two facts. Each
+// fact has a stamp that is validated against the invalidation log:
+// - The path is a directory. This fact becomes invalid with a mutation of that path or of an enclosing subtree.
+// - A certain path at or below the directory, called the "known path", exists. The directory therefore still has a key.
+//   This fact becomes invalid with a mutation of the known path, of anything below it, or of an enclosing subtree.
+//
+// At first, the known path is the directory itself. Whenever this process creates a file or directory below it, that
+// path becomes the known path. For example, a write of /a/b.md invalidates the second fact for /a, but /a/b.md then
+// becomes the known path and proves that /a exists. A new known path does not reset the entry's age, which
+// `revalidate_ms` and the TTL limit.
 //
 // In a database, a directory is a row that does not change with its children, so the first fact is sufficient. The
 // entry holds the row's attributes. The root has an entry too, because no listing describes it.
-// Bounds: 8,192 entries; a full shard is cleared.
+// Bounds: 8,192 entries in 16 shards. When a shard is full, all its entries are discarded.
 // Thread-safety: all methods may be called from any thread. None of them waits for I/O.
 #pragma once
 
@@ -35,23 +37,25 @@ class KnownDirectories {
   KnownDirectories(const MountCacheState& mount, const CacheClock& clock, bool has_markers);
 
   bool is_enabled() const { return (needs_known_paths_ || has_stable_directories_) && mount_.uses_cache(); }
-  // True if the entries depend on known paths, which mutations should then report.
+  // True if the entries depend on known paths. Mutations should then call on_written() and on_mkdir().
   bool uses_known_paths() const { return needs_known_paths_ && mount_.uses_cache(); }
   bool has_markers() const { return has_markers_; }
   bool includes_root() const { return has_stable_directories_; }
-  // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
-  // Queues a check if the entry is old.
+  // Returns the attributes of the directory `path`. Returns nullopt if the directory is unknown, or if the view of the
+  // log is not current. If the entry is older than `revalidate_ms`, also queues a background revalidation.
   std::optional<FileInfo> find(PathView path);
-  // Of the entry that find() would use; `revalidate_before_serving` if there is none.
+  // Returns the validity of the entry that find() would use, or `revalidate_before_serving` if there is no such entry.
   Validity validity_of(PathView path);
-  // Like validity_of(), but also knows the parent of a written file. That is only a hint (CreationHints::has_parent),
-  // because the store may also have a file of that name.
+  // Like validity_of(), but also accepts a directory that is known only because this process wrote a file into it. Use
+  // the result only as a hint for a write (CreationHints::has_parent), because the object store may also have a file
+  // with the directory's name.
   Validity expectation_of(PathView path);
 
-  // A backend read that started at `stamp` and `time_ns` (CacheClock::now_ns()) has found the directory `path`.
+  // Records that a backend read has found the directory `path`. The read started at `stamp` and at `time_ns`
+  // (CacheClock::now_ns()).
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
-  // Call these two after a successful mutation. They make `path` the known path of its ancestors; on_mkdir() also adds
-  // it. `commit` must come from Mutation::undisturbed_commit().
+  // Call these two after a successful mutation. They make `path` the known path of its ancestors, and on_mkdir() also
+  // adds an entry for `path` itself. `commit` must come from Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit, int64_t began_ns);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
 
@@ -64,7 +68,7 @@ class KnownDirectories {
     int64_t time_ns;
     Path known_path;
     Stamp known_path_stamp;
-    bool is_hint = false;  // only for expectation_of()
+    bool is_hint = false;  // if true, only expectation_of() uses the entry
   };
   struct Found {
     FileInfo info;
@@ -81,8 +85,8 @@ class KnownDirectories {
   std::optional<Found> look_up(PathView path);
   void add_known_path(PathView path, Stamp commit, int64_t began_ns);
   bool is_valid(PathView path, const Entry& entry) const;
-  // Returns a valid entry if a scan has found the directory. `revalidate_after_serving` is its invalid entry, or
-  // nullptr.
+  // Returns a valid entry if a scan has confirmed that `path` is a directory. `old` is the table's invalid entry for
+  // `path`, or nullptr if there is none.
   std::optional<Entry> from_scan(PathView path, const Entry* old) const;
 
   const MountCacheState& mount_;

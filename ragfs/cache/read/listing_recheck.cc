@@ -14,7 +14,8 @@ constexpr size_t kEntriesPerRecheckStat = 500;  // listing this many entries cos
 
 std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
   const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
-  // The root's subtree also stands for the marks that raise a floor.
+  // Collect the subtrees at and above `dir`. A mark that raises a process's floor counts as a change of the root's
+  // subtree, so these subtrees cover such marks too.
   std::vector<ObjectId> enclosing;
   for (PathView at = dir.path;; at = at.parent()) {
     enclosing.push_back(dir.backend->object_id(at, ObjectKind::subtree));
@@ -23,7 +24,8 @@ std::optional<ListingHistory::Children> children_changed_since(const CachePath& 
   return dir.view().listing_history().changed_children(listing, enclosing, stamp.epoch, stamp.position);
 }
 
-// Does not validate the entry. A remote provider is not asked, because every miss would pay for a second round trip.
+// Returns the listing of `dir` from this process's memory, without validating it. A remote provider is not asked,
+// because that would add a second round trip to every miss.
 std::optional<CacheHit> listing_in_memory(CacheTiers& tiers, const CachePath& dir) {
   if (!tiers.has_memory_tier()) return std::nullopt;
   const uint64_t key_hash = tiers.key_hash(dir, ObjectKind::listing);
@@ -36,7 +38,8 @@ std::optional<CacheHit> listing_in_memory(CacheTiers& tiers, const CachePath& di
   return CacheHit{std::move(object), *entry};
 }
 
-// The subdirectories that may have disappeared. Returns nullopt unless `listing` shows all `children` as directories.
+// Returns the subdirectories among the changed `children` that may have disappeared. Returns nullopt unless `listing`
+// shows all `children` as directories.
 std::optional<std::vector<Path>> subdirectories_in_doubt(const CachePath& dir, const ListingView& listing,
                                                          ListingHistory::Children children) {
   std::vector<Path> in_doubt;
@@ -72,21 +75,24 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
   EnvelopeInfo info = cached->envelope.info;
   const std::optional<ListingView> listing = ListingView::parse(cached->envelope.payload);
-  // An empty directory may have disappeared with a lock file.
+  // Do not reuse an empty listing. The directory may have existed only because of a lock file, which listings omit, and
+  // may have disappeared when that file was removed.
   if (!listing || listing->size() == 0 || listing->size() > max_entries) return std::nullopt;
 
-  // A scan or an earlier recheck may have covered some of the mutations.
+  // If a scan or an earlier recheck has confirmed the listing, continue from that confirmation's stamp, so that only
+  // the later mutations must be examined.
   const std::optional<ReadStart> confirmed = dir.confirmations->find_for(dir, cached->envelope);
   if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
     info.epoch = confirmed->stamp.epoch;
     info.stamp = confirmed->stamp.position;
-    // A background check may have stored the same listing again since then.
+    // Use the later time, because a background revalidation may have stored the same listing after the confirmation.
     info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
   }
   const Validity by_age = validate_entry(dir, info, Validity::valid);
   if (!is_servable(by_age)) return std::nullopt;
 
-  const Stamp now = dir.view().now();  // as in a fill, before the history and the backend are read
+  // Take the new stamp before reading the log's history and the backend, as a fill does.
+  const Stamp now = dir.view().now();
   std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
   if (!children || now.epoch != info.epoch) return std::nullopt;
   const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
@@ -95,7 +101,7 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   }
   if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
 
-  // A confirmation saves storing megabytes again.
+  // Record a confirmation instead of storing the listing with the new stamp, because it may be megabytes long.
   (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
   if (by_age == Validity::revalidate_after_serving) mount.check_later(dir.path, ObjectKind::listing);
   return RecheckedListing{

@@ -1,8 +1,9 @@
 // Keeps a listing of an object store in use after mutations inside its subdirectories.
 //
-// Such a mutation invalidates the listing, because a subdirectory may appear or disappear with it. The log tells which
-// one (ListingHistory). The listing is still correct if it shows that subdirectory, and either the mutation removes
-// nothing or a stat still finds the subdirectory. docs/internals/consistency.md has the argument.
+// Such a mutation invalidates the listing, because it may make a subdirectory appear or disappear. The log tells which
+// subdirectory is concerned (ListingHistory). The listing is still correct if it shows that subdirectory, and if either
+// the mutation removes nothing or a stat still finds the subdirectory. This test is called a "recheck".
+// docs/internals/consistency.md explains why it is correct.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -16,17 +17,19 @@ namespace ragfs {
 
 struct RecheckedListing {
   std::vector<FileInfo> entries;
-  int64_t listed_at_ns = 0;  // of CacheClock
-  bool waited = false;       // for the backend
+  int64_t listed_at_ns = 0;  // when the backend listed the directory, as CacheClock::now_ns()
+  bool waited = false;       // true if the recheck had to call the backend
 };
 
-// Call after a lookup has missed. Returns the invalidated listing in this process's memory if it is still correct, and
-// confirms it with its old age. Returns nullopt if the directory must be listed, which includes all errors.
-// It also gives up if it would need more than `max_stats` stats, or if the listing exceeds `max_entries`.
+// Call this after the lookup of the listing of `dir` has missed. If this process's memory holds an invalidated listing
+// that is still correct, returns that listing, and records a confirmation for it that does not reset its age.
+// Returns nullopt if the directory must be listed again. That is also the result after any error, if the recheck would
+// need more than `max_stats` stats, or if the listing has more than `max_entries` entries.
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, CacheTiers& tiers,
                                                 const CachePath& dir, size_t max_stats, size_t max_entries);
 
-// Whether a listing with this stamp is worth storing for recheck_listing(), although the view rejects it.
+// True if recheck_listing() may be able to use a listing with this stamp. Such a listing is worth storing, even if the
+// log already shows it as invalid.
 bool may_pass_recheck(const CachePath& dir, Stamp stamp);
 
 }  // namespace ragfs

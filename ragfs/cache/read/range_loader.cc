@@ -11,16 +11,18 @@ namespace {
 
 constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
 
-// The key of the hint that a range of this file cannot fill the cache.
+// Returns the key in PathHints whose value is nonzero if extending a range of this file does not help to cache it.
 uint64_t unfillable_hint(const CachePath& target) { return mix64(target.absence_id() + kMaxRangeFillBytes); }
 
 }  // namespace
 
-// Asking for the size first would cost a request, so a range is extended to cover any small file, and to whole blocks.
-// The result may end before `range` does: the rest is read in parallel once the version is known.
+// The file's size is usually unknown, and asking for it would cost a request. The range is therefore extended so that
+// it covers the whole file if the file is small, and whole blocks otherwise. The returned range may end before `range`
+// does. The rest is then read with parallel requests, once the first reply has shown the file's version.
 std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const CachePath& target,
                                                     const ReadRange& range) {
-  constexpr uint64_t kMaxBytes = uint64_t{1} << 62;  // no file is larger, and sums cannot overflow
+  // An upper limit for offsets and sizes. No file is larger, and the sum of two such values cannot overflow.
+  constexpr uint64_t kMaxBytes = uint64_t{1} << 62;
   const BlockConfig& blocks = mount_.blocks();
   const std::optional<ReadRange> unchanged = range.is_whole() ? std::optional(ReadRange()) : std::nullopt;
   if (ctx.bypass.cache || (range.is_whole() && !blocks.enabled())) return unchanged;
@@ -38,7 +40,8 @@ std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const Ca
     if (!may_be_small) return std::nullopt;
     return ReadRange{.size = extent.end >= kMaxBytes ? 0 : extent.end};
   }
-  // A whole read can join a prefetch. It also saves a request for an empty object, of which S3 sends no range.
+  // Request the whole file instead of a range, so that the read can join a running prefetch of the file. This also
+  // saves a request if the file is empty, because S3 rejects a range request for an empty object.
   if (may_be_small && (is_listed || range.is_whole())) return ReadRange();
   extent = extent.aligned(blocks.block_bytes);
   const uint64_t max_bytes = std::max(blocks.first_request_bytes(), policy.max_bytes);
@@ -51,7 +54,8 @@ Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& targe
   Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
   const bool is_whole = range.is_whole() && filled->is_whole();
   if (content) {
-    // A flight may be older than an outside change that the caller knows of.
+    // If the version is not the expected one, ask the backend again. This call may have joined a read that began before
+    // an outside change, while the caller already knows the new version.
     if (!check_expected_version(target.path, range, content->meta.version)) return read_exactly(ctx, target, range);
     if (is_whole) return content;
     return fit_to_range(ctx, target, range, filled->offset, *std::move(content));
@@ -59,7 +63,8 @@ Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& targe
 
   const ErrorCode code = content.error().code;
   if (code == ErrorCode::not_found && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
-  // A local file that grows all the time, such as a log, has no snapshot of the extended length.
+  // A local file that grows all the time, such as a log, fails the extended read with an I/O error, because it changes
+  // during the read. In that case, read only the requested range.
   const bool may_be_growing = code == ErrorCode::io && !mount_.backend().traits().costs.at_least(CallCost::round_trip);
   if (is_whole || !may_be_growing) return content;
   if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
@@ -78,14 +83,15 @@ Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePat
     return std::unexpected(std::move(rest.error()));
   }
 
-  // Without blocks, only a small file can be stored. Later ranges of any other file need not be extended.
+  // This file is not cached in blocks, so it can be cached only if it is small and cacheable. Otherwise remember that
+  // its later range reads should not be extended.
   const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
   if (content.meta.size > small_bytes || !content.is_cacheable()) hints_.set(unfillable_hint(target), 1);
 
   const bool is_at_end = filled_offset + filled_bytes >= content.meta.size;
   const bool has_requested_size = range.size != 0 && content.data.size() >= range.size;
   if (!is_at_end && !has_requested_size) return read_exactly(ctx, target, range);
-  // A few bytes must not keep the whole buffer alive.
+  // Copy a small result, so that it does not keep the much larger buffer of the extended read alive.
   if (content.data.size() < filled_bytes / 2) content.data = Bytes::copy(content.data.view());
   return content;
 }

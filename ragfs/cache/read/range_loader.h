@@ -23,12 +23,14 @@ class RangeLoader {
   Result<FileContent> load(const Context& ctx, const CachePath& target, const ReadRange& range);
 
  private:
-  // The first request of load(); nullopt if nothing could be stored.
+  // Returns the extended range that load() requests first. Returns nullopt if no result could be cached.
   std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // Cuts the result of that request, which began at `filled_offset`, to `range`. Reads the part that it lacks.
+  // `content` is the result of the extended request, which began at `filled_offset`. Cuts it to `range`, and reads any
+  // part of `range` that it lacks.
   Result<FileContent> fit_to_range(const Context& ctx, const CachePath& target, const ReadRange& range,
                                    uint64_t filled_offset, FileContent content);
-  // Stores nothing. One request always yields one version, so this can also read a file that keeps changing.
+  // Reads exactly `range` with one backend request, and caches nothing. One request always returns data of one version,
+  // so this also works for a file that keeps changing.
   Result<FileContent> read_exactly(const Context& ctx, const CachePath& target, const ReadRange& range);
 
   MountCacheState& mount_;

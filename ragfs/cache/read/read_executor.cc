@@ -6,14 +6,14 @@
 
 namespace ragfs {
 
-// Only storage with high latency gets more than width_ reads. A database has a fixed pool of
-// connections, so more threads would only wait for it.
+// Only a backend with a high latency gets more than width_ concurrent reads. A database does not, because it has a
+// fixed pool of connections, and further threads would only wait for a connection.
 void ReadExecutor::for_each_read(const MountCacheState& mount, size_t count, const std::function<void(size_t)>& work) {
   if (count <= width_ || !mount.backend().traits().costs.at_least(CallCost::high_latency)) {
     return loop_.for_each(count, width_, work);
   }
-  // Runs latency / kIntervalNs reads at once, so that one completes per interval. The latency is the 10th percentile,
-  // which excludes the queueing that these reads cause.
+  // Run latency / kIntervalNs reads at once, so that on average one read completes per interval. Use the 10th
+  // percentile of the latency, because higher percentiles include the queueing that these reads cause themselves.
   constexpr uint64_t kIntervalNs = 250'000;
   LatencySnapshot latency = mount.read_latency().snapshot();
   if (latency.count == 0) latency = mount.list_latency().snapshot();

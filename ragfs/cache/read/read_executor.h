@@ -19,12 +19,13 @@ class ReadExecutor {
   explicit ReadExecutor(size_t width)
       : width_(width), loop_({.name = "ragfs-read", .width = width, .max_width = kMaxWidening * width}) {}
 
-  // ParallelLoop::for_each() for reads from `mount`. For an object store with a high latency, up to
+  // Calls ParallelLoop::for_each() for `count` reads from `mount`. For an object store with a high latency, up to
   // kMaxWidening * width reads run at once.
   void for_each_read(const MountCacheState& mount, size_t count, const std::function<void(size_t)>& work);
 
  private:
-  static constexpr size_t kMaxWidening = 3;  // 3 * 16 reads leave 16 of an S3 mount's 64 sessions to other calls
+  // With the usual width of 16, a batch uses at most 48 of an S3 mount's 64 sessions, and leaves 16 for other calls.
+  static constexpr size_t kMaxWidening = 3;
 
   const size_t width_;
   ParallelLoop loop_;

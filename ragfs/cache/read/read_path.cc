@@ -15,13 +15,15 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kOptionalCheckTimeoutMs = 5'000;  // of a check without whose answer the read still succeeds
+// The timeout of the version check in is_version_gone(). The read still succeeds if that check gets no answer.
+constexpr int64_t kOptionalCheckTimeoutMs = 5'000;
 
 Bytes slice_to_range(Bytes file, uint64_t offset, uint64_t size) {
   return std::move(file).slice(offset, size == 0 ? SIZE_MAX : size);
 }
 
-// A caller may know of an outside change that the entry lacks, so only the backend can reject its expected version.
+// If this returns false, the read must go to the backend instead of failing. The caller may expect the version of an
+// outside change that the cached entry does not have yet.
 bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
   return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
@@ -88,8 +90,9 @@ Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath&
 ReadPath::Found ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
   if (reader_.is_certain_miss(target, ObjectKind::file)) return Found();
   LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
-  // A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
-  // would cost a mount without a log one request per part.
+  // Skip the revalidation of a large file if the caller names the expected version, because the caller got that version
+  // from an earlier read. Otherwise a mount without a usable log, which revalidates every hit, would send one request
+  // for each further part of the file.
   if (lookup.unconfirmed && !lookup.unconfirmed->has_content() && !range.expected_version.empty()) {
     lookup.hit.swap(lookup.unconfirmed);
   }
@@ -114,7 +117,9 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
     return load_range(ctx, target, range);
   };
   FileMeta meta = found.entry->meta();
-  if (!FileBlocks::applies_to(mount_, meta)) return load();  // the entry comes from a process with other settings
+  // A process with other settings may have cached the file in blocks, although this mount would not. Read the backend
+  // then.
+  if (!FileBlocks::applies_to(mount_, meta)) return load();
 
   ReadRange wanted = range;
   const bool was_revalidated = found.waited && !target.waited_for_lease();
@@ -134,11 +139,13 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
   return std::unexpected(std::move(read.error()));
 }
 
-// False in an outage, because the cached part of the file may be all that the caller needs.
+// True if the backend shows that the file no longer has `version`, or may no longer be read. Returns false if the
+// backend does not answer, because the cached part of the file may be all that the caller needs.
 bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std::string_view version) {
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kOptionalCheckTimeoutMs));
-  bounded.bypass.cache = true;  // so that the reply is also compared with the entry in a remote provider
+  // This flag makes ReplyChecker also compare the reply with the entry in a remote provider.
+  bounded.bypass.cache = true;
   const FlaggedResult<std::string> current = replies_.version(bounded, target);
   if (current) return *current != version;
   const ErrorCode code = current.error().code;
@@ -159,7 +166,8 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 
 // --- Lookups ---
 
-// Every memory hit runs this, and the compiler's inlining limits would leave several calls in it.
+// Force inlining, because every hit in memory runs this function. The compiler's own limits would leave several calls
+// in it.
 [[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
   Validity validity = Validity::valid;
   std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
@@ -194,7 +202,8 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
   RAGFS_DCHECK(needs_revalidation(entry.validity));
   if (!rule_enabled(Rule::kRevalidate)) return {std::move(entry)};
   Found found{.waited = target.waited_for_lease()};
-  if (entry.envelope.info.kind != ObjectKind::file) return found;  // only a scan confirms a listing
+  // A listing cannot be revalidated here, so it is a miss. Only a scan can confirm the version of a listing.
+  if (entry.envelope.info.kind != ObjectKind::file) return found;
 
   bool is_current = false;
   if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
@@ -212,7 +221,8 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
 // A valid listing has the file's current version, because every mutation of the file invalidates the listing.
 std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
-  // Fetching a listing from a remote provider may cost more than asking the backend for one version.
+  // Use the listing only if this process keeps entries in its memory. Getting a listing from a remote provider may cost
+  // more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().guarantees.listings_include_versions && reader_.has_memory_tier();
   if (!is_cheap || path.is_root() || !mount_.serves(path.parent(), ObjectKind::listing)) return std::nullopt;
   if (!target.make_current(ctx.deadline)) return std::nullopt;
@@ -222,7 +232,8 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   const CachedStat listed = stat_from_listing(path, *listing);
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
-  // The file will take the listing's stamp, which is of no use if the file's own records are newer.
+  // A revalidated file gets the listing's stamp. That stamp would be invalid at once if the log has a later change or
+  // mark for the file itself, so do not use the listing in that case.
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return std::nullopt;
   mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
@@ -275,7 +286,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
     if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
     return entries;
   }
-  // The listing is complete despite `options`, because other callers share it.
+  // Ignore `options` and read the complete listing, because it is cached and shared with other callers.
   RAGFS_ASSIGN_OR_RETURN(SharedListing listing, list(ctx, path));
   if (prefetcher_ != nullptr && triggers_prefetch && !ctx.bypass.cache) {
     prefetcher_->on_listing(path, listing, options);
@@ -316,7 +327,8 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
-  // Only the backend may say that a control file is absent, even to a caller that expects a directory.
+  // Do not answer "not found" from the cache if the path has the name of a control file. The absence of a control file
+  // must always come from the backend, even if the caller expects a directory.
   const bool caches_absence = mount_.serves(target.path, ObjectKind::file);
   if (caches_absence && is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
@@ -382,14 +394,15 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   if (may_answer_stat(ctx, path)) {
     if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
   } else if (path.is_root()) {
-    return mount_.backend().stat(ctx, path);  // no entry can contradict it, so it need not wait for the log
+    // Skip ReplyChecker, which may wait for the log. No cached entry can contradict a stat of the root.
+    return mount_.backend().stat(ctx, path);
   }
   return replies_.stat(ctx, target);
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   if (path.is_root() && may_answer_stat(ctx, path)) {
-    RAGFS_RETURN_IF_ERROR(stat(ctx, path));  // unlike the backend's exists(), this fills the cache
+    RAGFS_RETURN_IF_ERROR(stat(ctx, path));  // Unlike the backend's exists(), stat() fills the cache.
     return true;
   }
   const CachePath target = mount_.cache_path(path);
@@ -409,7 +422,9 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
 bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   if (!ancestors_.lists_at_first_miss() || !may_describe(ctx, path, ObjectKind::listing)) return false;
   const CachePath target = mount_.cache_path(path);
-  const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
+  // Search the listings before validity_of() is called, because a listing that shows the directory adds it to
+  // KnownDirectories.
+  const CachedStat listed = ancestors_.find(ctx, target);
   if (listed && *listed && (*listed)->is_dir()) {
     if (!mount_.ages().is_meant_exclusive() || directories_.validity_of(path) == Validity::valid) return true;
   } else {
@@ -417,7 +432,8 @@ bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
     if (!listing) return false;
     if (!listing->needs_revalidation_after_serving()) return true;
   }
-  // The entry is old. A check is cheaper than the mutation, which would invalidate the listings above the path.
+  // The entry needs a revalidation, so ask the backend. A stat is cheaper than letting the caller run its mutation,
+  // which would invalidate the listings above the path.
   const Result<FileInfo> info = replies_.stat(ctx, target);
   return info && info->is_dir();
 }

@@ -1,8 +1,8 @@
 // ReadPath: reads, listings and stats of single paths in one cached mount.
 //
 // A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
-// backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, queues a check,
-// or revalidates it first. It also counts hits and misses.
+// backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, serves it and
+// queues a background revalidation, or revalidates it before serving it. This class also counts hits and misses.
 // The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -24,11 +24,13 @@ class Prefetcher;
 
 class ReadPath {
  public:
-  // The results of blocking lookups. `waited`: for a version check or the epoch record, so that it counts as a miss.
-  // `timeout`: the version check has timed out. The caller fails with it, because loading the file instead would wait
-  // for the silent backend a second time.
+  // Found and FoundStat are the results of blocking lookups.
+  // - `waited` is true if the lookup waited for the backend, to check a version or to read the epoch record. The call
+  //   then counts as a miss, even if an entry answers it.
+  // - `timeout` is set if the version check has timed out. The caller must fail with this error, because loading the
+  //   file instead would wait for the unresponsive backend a second time.
   struct Found {
-    std::optional<CacheHit> entry;  // it may be served
+    std::optional<CacheHit> entry;  // if set, the entry may be served
     bool waited = false;
     std::optional<Error> timeout = {};
   };
@@ -63,28 +65,33 @@ class ReadPath {
   bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   Result<bool> exists(const Context& ctx, PathView path);
 
-  // Ends the listings that stats have started in the background. Final.
+  // Stops the background fetches of listings that stats have started (AncestorListings). No such fetch starts
+  // afterwards.
   void stop_listings() { ancestors_.stop(); }
 
-  // The remaining methods are the steps of those calls, for batches, walks and warm-up.
+  // The remaining public methods are the individual steps of the calls above. Batches, tree traversals and the cache's
+  // warm-up use them.
 
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
   // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
   // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
   std::optional<Bytes> try_payload(const CachePath& target);
   std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
-  // The blocking lookup of a file, after a non-blocking one has missed. Misses for a file in blocks.
+  // Looks up a file and may block. Call it after a non-blocking lookup has missed. It returns no entry for a large file
+  // that is cached in blocks.
   Found find_file(const Context& ctx, const CachePath& target);
   // Returns the entry if it may be served, after revalidating it if necessary.
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
-  // The same for the listings of its ancestors. Counts `miss` instead if it lists one, or if the caller has `waited`.
+  // True if the listing of an ancestor proves that the path is absent. Counts that as a negative hit. If a listing had
+  // to be fetched, or if the caller has already `waited` for the backend, increments the counter `miss` instead.
   bool is_unlisted(const Context& ctx, const CachePath& target, bool waited,
                    CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const CachePath& target);
-  // The same for a listing; also calls is_unlisted() and counts the miss.
+  // Lists the directory in the backend after a miss, and fills the cache. It first tries is_unlisted() and a recheck of
+  // the invalidated listing. Unlike load_file(), it counts the hit or miss itself.
   Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
 
   // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
@@ -95,12 +102,14 @@ class ReadPath {
   }
   // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
   Result<FileInfo> load_stat(const Context& ctx, PathView path);
-  // For a mutation: true if the cache shows that `path` is a directory. An old entry is checked first. Always false for
-  // a local directory, whose stat is as cheap.
+  // True if the cache shows that `path` is a directory, so that a mutation need not create it. An entry that needs a
+  // revalidation is first checked with a stat in the backend. Always false if the backend is a local directory, where a
+  // stat is as cheap as a lookup.
   bool is_known_directory(const Context& ctx, PathView path);
 
-  // These update the counters and notify Prefetcher. `triggers_prefetch` allows it to start a prefetch, and is false
-  // for batches and walks. "Served" means answered from an entry. That is a hit only if the call has not `waited`.
+  // The count_*() methods update the counters and notify the Prefetcher. `triggers_prefetch` allows the Prefetcher to
+  // start a prefetch, and is false for batches and tree traversals. "Served" means that an entry answered the call.
+  // Such a call counts as a hit only if it has not `waited` for the backend.
   void count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_prefetch);
   void count_miss(PathView path, bool triggers_prefetch);
   void count_served_listing(PathView path, bool waited = false);
@@ -111,14 +120,15 @@ class ReadPath {
  private:
   struct ListedVersion {
     uint64_t version_hash = 0;
-    ReadStart start;  // of the listing
+    ReadStart start;  // the stamp and time of the listing that has this version
   };
 
   // A read that this process's memory could not answer.
   Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
   Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
   Found find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // These two answer from the entry of a small or of a large file, and count the hit or miss.
+  // serve() answers from the entry of a small file, and read_blocks() from the blocks of a large file. Both count the
+  // hit or miss.
   FileContent serve(PathView path, Found found, const ReadRange& range);
   Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,
                                   const ReadRange& range);

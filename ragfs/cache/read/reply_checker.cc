@@ -12,11 +12,13 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kMaxChangedChildren = 100;  // more are replaced by their directory
+// If more children of a directory have changed, the directory is reported as changed instead of each child.
+constexpr size_t kMaxChangedChildren = 100;
 
 Reach reach_of(const Context& ctx) { return ctx.bypass.cache ? Reach::provider : Reach::memory; }
 
-// The children of `directory` whose name, kind or version is in only one of the listings.
+// Returns the children of `directory` that differ between the two listings: they are in only one listing, or have
+// another kind or version.
 std::vector<Path> changed_children(PathView directory, const ListingView& cached,
                                    const std::vector<FileInfo>& entries) {
   using Child = std::tuple<std::string_view, FileKind, uint64_t>;
@@ -56,10 +58,12 @@ bool are_new_directories(const std::vector<Path>& changed, const ListingView& ca
 // --- Backend calls ---
 
 ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
-  // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
+  // Do not compare the replies of a local directory, unless the call bypasses the cache. The comparison would cost too
+  // much relative to a local miss, and inotify reports the changes there anyway.
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
-  // A reply about a control file is compared too, because a directory of that name may be cached.
+  // Test the policy for a listing, not for a file. A path with the name of a control file is never cached as a file,
+  // but it may be cached as a directory, so its reply must be compared too.
   if (!is_worthwhile || !mount_.serves(target.path, ObjectKind::listing)) return {};
   return core_.fills().begin_fill(target, ctx.deadline);
 }
@@ -127,7 +131,7 @@ void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const
   compare(ctx, target, {read.start, Finding::file, hash64(content->meta.version)});
 }
 
-// Revalidation is a fill too: it takes its stamp before it reads the version.
+// Like a fill, a revalidation takes its stamp before it reads the version from the backend.
 Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
   if (entry.envelope.info.version.empty()) return Revalidation::rejected;
   const ReadStart start = core_.fills().begin_fill(target, ctx.deadline);
@@ -150,9 +154,11 @@ Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePat
 Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {
   const Stamp start = begin(ctx, target).stamp;
   if (start.epoch == 0) return core_.fills().read_dir(ctx, mount_, target);
-  const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));  // the fill replaces it
+  // Get the cached listing now, because the fill below replaces it.
+  const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));
   Result<SharedListing> listing = core_.fills().read_dir(ctx, mount_, target);
-  // A listing is stored despite mutations inside its subdirectories, so it must also be compared.
+  // Skip the comparison if the directory was mutated during the read. Mutations inside its subdirectories are an
+  // exception: the fill stores the listing despite them, so the listing must be compared too.
   const bool is_comparable =
       target.check_path(start) == Validity::valid || (listing && may_pass_recheck(target, start));
   if (!is_comparable) return listing;
@@ -185,7 +191,8 @@ std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& 
 
 void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Reply& reply) {
   if (reply.start.epoch == 0 || reply.finding == Finding::nothing) return;
-  // After a concurrent mutation, each entry is either invalid or possibly newer than the reply.
+  // Skip the comparison if the path was mutated during the backend call. Each of its entries is then either invalid
+  // already or possibly newer than the reply.
   if (target.check_path(reply.start) != Validity::valid) return;
   Objects stale;
   if (const auto file = core_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
@@ -208,7 +215,8 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
-  // A listing could confirm a denied file again after the mark.
+  // Delete the entry, because the mark alone is not enough. If the read was denied, a listing that still shows the
+  // file's version could confirm the entry again.
   core_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
@@ -218,7 +226,8 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {
   if (reply.finding == Finding::directory || reply.finding == Finding::file_or_directory) return;
   bool was_directory = directories_.validity_of(target.path) != Validity::revalidate_before_serving;
-  // A file or a denial says nothing about a listing: an object store can have a file and a directory of one name.
+  // Only an absence contradicts a cached listing of the path. A file or a denial does not, because an object store can
+  // have a file and a directory with the same name.
   if (!was_directory && (reply.finding == Finding::absent || reply.finding == Finding::no_directory)) {
     was_directory = peek(ctx, target, ObjectKind::listing, reach_of(ctx)).has_value();
   }
@@ -267,12 +276,13 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   for (const Path& child : changed) {
     if (view->find(child.view().name())) stale.push_back(target.backend->object_id(child, ObjectKind::subtree));
   }
-  // The fill may have been unable to replace it.
+  // Invalidate the cached listing too, because the fill may have failed to replace it.
   if (is_servable(cached.validity)) stale.push_back(target.backend->object_id(target.path, ObjectKind::listing));
 
   changed = outside_.unexplained(target, cached, start, std::move(changed), ctx.deadline);
   if (changed.empty()) return;
-  // An implicit directory also appears with a lock file or a snapshot.
+  // In an object store, RAGFS's own lock files and OpenViking's snapshots also make directories appear. New directories
+  // therefore count as an outside change only if they contain something else.
   const bool may_be_own =
       mount_.backend().traits().has_implicit_directories() && are_new_directories(changed, *view, entries);
   if (may_be_own && !has_foreign_content(ctx, changed)) return;
@@ -291,7 +301,8 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
     child.make_current_like(target);
     const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
     if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
-    // Only the file's own version can prove an outside change, and one proof is enough.
+    // Revalidate the first file that differs, because a listing cannot prove an outside change of a file. One proof
+    // makes all processes revalidate their entries, so the other files are only added to the mark.
     if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry) == Revalidation::renewed) continue;
     stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
   }
@@ -311,9 +322,9 @@ bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> dir
     directories.pop_back();
     const Result<std::vector<FileInfo>> entries =
         mount_.backend().read_internal_dir(ctx, directory, {.max_entries = kMaxChangedChildren});
-    if (!entries && is_absence(entries.error().code)) continue;         // a lock may have been released
+    if (!entries && is_absence(entries.error().code)) continue;         // it may have held a lock that was released
     if (!entries) return entries.error().code == ErrorCode::too_large;  // any other error proves nothing
-    if (entries->empty()) return true;                                  // it was created explicitly
+    if (entries->empty()) return true;                                  // an empty directory was created on purpose
     for (const FileInfo& entry : *entries) {
       Result<Path> child = Path::join(directory, entry.name);
       if (!child || outside_.is_own_file(*child)) continue;

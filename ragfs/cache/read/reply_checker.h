@@ -1,11 +1,13 @@
 // ReplyChecker: reads from the backend of one mount, and invalidates the entries that the replies contradict.
 //
-// A caller that has seen another version, an absence or a denial must not get the older state from the cache
-// afterwards. A reply is compared with the entries in this process's memory. If the call bypasses the cache, it is also
-// compared with the provider's, because no lookup has preceded it.
+// Once the backend has shown a caller a new version, an absence or a denial of access, the cache must not return the
+// older state. Each reply is therefore compared with the entries in this process's memory. If the call bypasses the
+// cache, the reply is also compared with the provider's entries, because no lookup has examined them.
 //
-// A contradiction is handled by a mark, which is always safe. It counts as an outside change (OutsideChanges) only
-// if a file's entry differs from that file, or a listing from a listing: some stores list what they cannot stat.
+// For the contradicted entries, the class appends a mark to the invalidation log. The mark only makes this process
+// revalidate them, so it is always safe. A contradiction is also reported as an outside change (OutsideChanges), but
+// only if a cached file differs from the reply for that file, or a cached listing from a new listing. A difference
+// between a listing and a stat is no proof, because some object stores list keys that they cannot stat.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -20,7 +22,7 @@ namespace ragfs {
 
 enum class Revalidation : uint8_t {
   renewed,   // the entry is current, and may be served
-  rejected,  // the file has changed, or its version proves nothing
+  rejected,  // the file has changed, or its version cannot prove that it is unchanged
 };
 
 class ReplyChecker {
@@ -29,20 +31,22 @@ class ReplyChecker {
   ReplyChecker(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, OutsideChanges& outside)
       : mount_(mount), core_(core), directories_(directories), outside_(outside) {}
 
-  // As the backend's methods. stat() adds a directory to KnownDirectories.
+  // These three call the backend's method of the same name and compare its reply with the cache. stat() also adds a
+  // directory that it finds to KnownDirectories.
   Result<FileInfo> stat(const Context& ctx, const CachePath& target);
   Result<bool> exists(const Context& ctx, const CachePath& target);
   FlaggedResult<std::string> version(const Context& ctx, const CachePath& target);
-  // As FillCoordinator::read_dir().
+  // Calls FillCoordinator::read_dir() and compares the result with the cache.
   Result<SharedListing> read_dir(const Context& ctx, const CachePath& target);
-  // Asks for the version of the file `entry`. Renews the entry if it is current.
+  // Asks the backend for the version of the cached file `entry`, and renews the entry if the version is unchanged.
   // Errors: the backend's, if the reply says nothing about the file.
   Result<Revalidation> revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry);
 
   // For a caller that reads a file itself: begin_read() precedes the read, and check_read() follows it.
   struct PendingRead {
     Stamp start;
-    std::optional<CacheHit> entry;  // the read's fill replaces it; only in an exclusive mount
+    // The file's entry from before the read, saved because the read's fill replaces it. Set only in an exclusive mount.
+    std::optional<CacheHit> entry;
   };
   PendingRead begin_read(const Context& ctx, const CachePath& target) const;
   void check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
@@ -54,18 +58,19 @@ class ReplyChecker {
   struct Reply {
     Stamp start;
     Finding finding = Finding::nothing;
-    uint64_t version_hash = 0;  // of a file; 0 if it has no version, or if it may be listed but not read
+    // The hash of a file's version. It is 0 if the file has no version, or if the file may be listed but not read.
+    uint64_t version_hash = 0;
   };
-  using Objects = std::vector<ObjectId>;  // the contradicted entries, for one mark
+  using Objects = std::vector<ObjectId>;  // the contradicted entries, which are named together in one mark
 
   static Finding finding_of(const Error& error);
   static Reply reply_of(Stamp start, const FlaggedResult<std::string>& version);
   // Whether the reply contradicts this entry of the parent's listing.
   static bool contradicts(const Reply& reply, const FileInfo& listed);
 
-  // Precedes a backend call. The stamp is empty if nothing need be compared.
+  // Call this before the backend call. Returns an empty stamp if the reply need not be compared with the cache.
   ReadStart begin(const Context& ctx, const CachePath& target) const;
-  // Returns an entry that is valid according to the log.
+  // Returns the cached entry if the log shows that it is valid, regardless of its age.
   std::optional<CacheHit> peek(const Context& ctx, const CachePath& at, ObjectKind kind, Reach reach) const;
   void compare(const Context& ctx, const CachePath& target, const Reply& reply);
   void compare_file(const Context& ctx, const CachePath& target, const Reply& reply, const CacheHit& entry,

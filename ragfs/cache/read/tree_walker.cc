@@ -18,8 +18,8 @@
 namespace ragfs {
 namespace {
 
-// All listings of a tree, pinned in this process's memory and still in their stored encoding. Never blocks. pin()
-// collects them before emit() starts, so that a miss leaves no partial output.
+// Holds references to all listings of a tree in this process's memory, without decoding them. It never blocks. pin()
+// collects all listings before emit() produces any output, so that a miss leaves no partial output.
 class PinnedTree {
  public:
   PinnedTree(MountCacheState& mount, ReadPath& reads, const TreeOptions& options)
@@ -57,7 +57,8 @@ class PinnedTree {
     }
   }
 
-  // Visits the directories in the same order as pin(), so the next directory has the next listing.
+  // Passes the entries to `sink`. It visits the directories in the same order as pin(), so each directory that it
+  // enters has the next element of listings_.
   void emit(const TreeSink& sink) const {
     uint64_t remaining = options_.node_limit.value_or(UINT64_MAX);
     size_t entered = 1;
@@ -77,7 +78,8 @@ class PinnedTree {
   }
 
  private:
-  static constexpr size_t kMaxListings = 4096;  // bounds the time, because the caller may hold Python's GIL
+  // Limits the time that try_tree() takes, because its caller may hold Python's GIL.
+  static constexpr size_t kMaxListings = 4096;
 
   struct Listing {
     Path dir;
@@ -122,7 +124,8 @@ class PinnedTree {
 
 }  // namespace
 
-// Reads through the cache. From an object store (costs.lists_subtrees), it fetches missing listings together.
+// Supplies a walk with listings through the cache. If the backend is an object store (costs.lists_subtrees), one
+// recursive request fetches many missing listings together.
 class TreeWalker::CachedSource : public WalkSource {
  public:
   CachedSource(TreeWalker& walker, const Context& ctx)
@@ -132,12 +135,14 @@ class TreeWalker::CachedSource : public WalkSource {
     return walker_.reads_.read_dir(ctx(), dir, /*triggers_prefetch=*/false);
   }
 
-  // If the listing of `root` is not cached, a recursive listing replaces the request for it.
+  // If the listing of `root` is not cached, this may list the subtree recursively instead of listing only `root`.
   Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
-    constexpr size_t kGrepRequests = 2;  // in a larger tree, the walk fetches the other directories later
+    // The most requests for a grep's first recursive listing. In a larger tree, the walk fetches the remaining
+    // directories later.
+    constexpr size_t kGrepRequests = 2;
     const bool is_grep = reach == WalkReach::all_files;
     if (!fs().traits().costs.lists_subtrees) return Listings();
-    // Later walks find most listings below `root` in the cache.
+    // Except for grep, list recursively only in the first walk of `root`. Later walks find most listings in the cache.
     if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return Listings();
     if (Listings cached = cached_listings({&root, 1}); !cached.empty()) {
       mount_.track_read(root, ObjectKind::listing);
@@ -161,7 +166,7 @@ class TreeWalker::CachedSource : public WalkSource {
   MountCacheState& mount_;
 
  private:
-  // True once per root, if the walk uses the cache.
+  // True if the walk uses the cache and is the first walk of `root`. Records the walk, so later calls return false.
   bool begins_first_walk(PathView root) {
     if (ctx().bypass.cache || !mount_.serves(root, ObjectKind::listing)) return false;
     const CachePath target = mount_.cache_path(root);
@@ -201,13 +206,14 @@ class TreeWalker::CachedSource : public WalkSource {
   }
 };
 
-// Also supplies files, to several threads.
+// The source for grep. Besides listings, it supplies the contents of files, possibly to several threads at once.
 class TreeWalker::SearchSource final : public CachedSource {
  public:
   enum class Mode : uint8_t {
     fill,
-    no_fill,   // uses the files that are already in memory, but adds none to the cache
-    uncached,  // also lists the backend, which then needs no stat call per entry
+    no_fill,  // uses the files that are already in memory, but adds none to the cache
+    // Bypasses the cache for listings too. It asks the backend only for names, which saves a stat call per entry.
+    uncached,
   };
 
   SearchSource(TreeWalker& walker, const Context& ctx, Mode mode) : CachedSource(walker, ctx), mode_(mode) {
@@ -226,7 +232,8 @@ class TreeWalker::SearchSource final : public CachedSource {
 
   ReadBatching read_batching(const GrepOptions& options) const override {
     if (!reads_batches_) return {};
-    // Each file after the last match is a wasted request.
+    // Keep the first batch small if the number of matches is limited, because each file that is read after the last
+    // wanted match is a wasted request.
     const size_t first_files = std::clamp<uint64_t>(options.node_limit.value_or(UINT64_MAX), 16, 48);
     return {
         .first_files = first_files, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
@@ -241,7 +248,9 @@ class TreeWalker::SearchSource final : public CachedSource {
     if (mode_ == Mode::fill) {
       if (std::optional<Bytes> hit = walker_.try_read_for_grep(context, file)) return std::move(*hit).slice(0, size);
     }
-    if (reads_batches_) return std::nullopt;  // a batch sends more requests at once than there are CPUs
+    // Leave a miss to the batched reads. A batch sends more requests at once than the search threads, one per CPU,
+    // could.
+    if (reads_batches_) return std::nullopt;
     Result<Bytes> data = read_file(context, file, 0, size);
     return data ? std::optional(*std::move(data)) : std::nullopt;
   }
@@ -276,7 +285,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& rea
       prefetcher_(prefetcher) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  // The database lists sibling directories in one statement.
+  // If the cache is off, use a database backend's own traversal, which lists sibling directories in one statement.
   if (!mount_.enabled() && mount_.backend().traits().costs.batched_reads) {
     return mount_.backend().tree(ctx, path, options);
   }
@@ -333,7 +342,8 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
 
 Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string_view pattern,
                                   const GlobOptions& options) {
-  // Listings that will not be cached need only names, which is faster.
+  // If the cache is off, use the backend's own glob. It lists only names, which is faster than the complete listings
+  // that the cache needs.
   if (!mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
   CachedSource source(*this, ctx);
   return walk_glob(source, path, pattern, options);
@@ -341,7 +351,8 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
 
 Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
-  // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
+  // If the cache cannot be used, prefer a database's own grep. It reads files in batches, whereas reading through the
+  // cache takes one statement per file.
   const bool prefers_backend =
       traits.costs.batched_reads && (ctx.bypass.cache || !mount_.serves(path, ObjectKind::listing));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
@@ -349,7 +360,8 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
     return walk_grep(source, path, options, sink);
   }
   if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
-  // A local directory has no batches, so each hit saves a read.
+  // The backend is a local directory, whose own grep would read each file separately. Use the files that are already in
+  // memory, because each hit saves one read.
   const bool uses_hits = expects_memory_hits_ && !ctx.bypass.cache && mount_.enabled();
   SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
   return walk_grep(source, path, options, sink);

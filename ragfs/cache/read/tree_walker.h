@@ -1,7 +1,8 @@
 // TreeWalker: tree, glob and grep over the cached listings and files of one mount.
 //
-// It only supplies a WalkSource to the walk of ragfs/fs/walk.h, so the results are the same as without a cache.
-// - An object store can list many directories in one request. The missing listings are fetched that way.
+// It only supplies the listings and files (a WalkSource) to the traversal in ragfs/fs/walk.h, so the results are the
+// same as without a cache.
+// - An object store can list many directories in one request. Listings that are not cached are fetched that way.
 // - For an object store or a database server, grep reads the next files in concurrent batches.
 // - try_tree() uses only listings in this process's memory, and never blocks.
 // Thread-safety: all methods may be called from any thread.
@@ -19,8 +20,8 @@ namespace ragfs {
 
 class TreeWalker {
  public:
-  // `cached`: this mount as a FileSystem. `has_memory_tier`: entries can be found in this process's memory, without
-  // blocking. `prefetcher` may be nullptr.
+  // `cached` is the mount's CachedFileSystem. `has_memory_tier` is true if entries can be found in this process's
+  // memory, without blocking. `prefetcher` may be nullptr.
   TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
              PathHints& hints, const MountCacheConfig& config, bool has_memory_tier, Prefetcher* prefetcher);
 
@@ -46,7 +47,7 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
-  PathHints& hints_;        // nonzero for the root of an earlier walk
+  PathHints& hints_;        // holds a nonzero value for each root that has been walked before
   const bool cached_grep_;  // grep reads files through the cache and fills it
   const bool cached_encrypted_grep_;
   const bool expects_memory_hits_;

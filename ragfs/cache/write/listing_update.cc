@@ -13,8 +13,9 @@
 namespace ragfs {
 namespace {
 
-// A listing is dropped whenever it grows to a multiple of this. Otherwise an import into one directory would take
-// quadratic time for a listing that is never read.
+// A listing is not updated when its size reaches a multiple of this number, so it stays invalid until a reader lists
+// the directory again. Each update copies the whole listing. Without this limit, importing many files into one
+// directory would take quadratic time, even if the listing is never read.
 constexpr size_t kDropEveryEntries = 1'000;
 constexpr int64_t kListingPollTimeoutMs = 100;
 
@@ -42,7 +43,8 @@ void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
   }
 }
 
-// A remote provider gets no updated listings, because the write would wait for one round trip per ancestor.
+// Stores an updated listing only in the near cache. The remote provider does not get it, because the write would wait
+// for one round trip per ancestor.
 void store_near_listing(CacheCore& core, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
                         std::string_view packed) {
   const std::string header =
@@ -73,7 +75,8 @@ ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, PathView p
       is_lock_file_name(path.name()) ? mount.serves(path.parent(), ObjectKind::listing) : mount.serves(path, kind);
   if (!is_served) return;
   if (traits.is_unlistable(path)) return;
-  // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
+  // Poll the log if a listing may be cached. With a log in Redis, the read lease ends soon after the last read, and the
+  // non-blocking lookups below miss without a lease.
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, core, path)) {
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
   }
@@ -131,8 +134,9 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
   return listing.stamp >= log_.last_gap_or_foreign_mark();
 }
 
-// The commit of this mutation is one change of the listing, and the view has applied all entries up to it. A mutation
-// that commits later invalidates the new copy as usual.
+// The view has applied all log items up to this mutation's commit, and that commit is one change of the listing. A
+// second change therefore comes from another mutation. A mutation that commits later needs no test here, because it
+// invalidates the updated listing as usual.
 bool ListingUpdate::was_alone_in(PathView dir) const {
   const CachePath target = mount_.cache_path(dir);
   if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position)) {
@@ -156,7 +160,8 @@ void ListingUpdate::restamp(const Context& ctx, const Listing& listing, Stamp co
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
   if (!may_store(commit)) return false;
   if (!listings_.empty() && listings_.back().child == path_) {
-    // The store may now have both a file and a directory of this name.
+    // If the name was listed with another kind, store nothing. The object store may now have both a file and a
+    // directory of this name.
     const std::optional<FileInfo>& old = listings_.back().old_entry;
     if (old && old->kind != entry.kind) return false;
   }
@@ -189,7 +194,8 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
-  // With CreationHints::is_absent, the backend has not looked for keys below the path.
+  // If a cached listing showed that the path was absent, give the new empty listing the age of that listing. The
+  // backend has then received CreationHints::is_absent, and has not itself looked for keys below the path.
   store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
                         {});
 }

@@ -7,7 +7,8 @@ namespace {
 
 constexpr int64_t kHintPollTimeoutMs = 100;
 
-// Also returns an entry that needs revalidation. A hint is not worth a request to the backend or a remote provider.
+// Returns the cached entry of the file, even if it needs a revalidation. It looks only in this process's memory,
+// because a hint is not worth a request to the backend or to a remote provider.
 std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader, PathView path) {
   if (!mount.serves(path, ObjectKind::file) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
   return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
@@ -44,13 +45,15 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   if (answers_checks) old_listing_ = listed.old_listing;
 }
 
-// The intent of this mutation has changed the records of the path's file entry and of the listings above it. The facts
-// are therefore compared with other records, which each conflicting mutation changes too.
+// This mutation's own intent has changed the log's records of the file and of the listings above it, so those records
+// cannot reveal another mutation. Each hint is therefore tested against other records, which every conflicting mutation
+// changes too.
 CreationHints WriteHints::hints() const {
   const CachePath target = mount_.cache_path(path_);
   if (target.check_subtrees(before_) != Validity::valid) return {};
   CreationHints hints = hints_;
-  // Each mutation that could make the path a directory names its listing. So does our own mkdir, which is still open.
+  // Every mutation that could make the path a directory names the path's listing in the log. If this mutation is a
+  // mkdir, its own open intent names that listing too, so the test for `is_absent` ignores open intents.
   if (target.check_own(ObjectKind::listing, before_) != Validity::valid) hints.is_not_directory = false;
   if (!target.view().shows_no_change(mount_.identity()->object_id(path_, ObjectKind::listing), before_)) {
     hints.is_absent = false;

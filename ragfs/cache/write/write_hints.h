@@ -1,7 +1,8 @@
 // WriteHints: what the cache knows about one path that a mutation creates or replaces in an object store.
 //
-// Before it stores a key, the backend checks that the path is no directory and that no ancestor is a file. The hints
-// can only pass these checks. An entry that shows a conflict gives no hint, so only the backend refuses a mutation.
+// Before it stores a key, the backend checks that the path is not a directory and that no ancestor is a file. A hint
+// lets the backend skip such a check, but never makes the check fail. If a cached entry shows a conflict, no hint is
+// given, so only the backend refuses a mutation. The table shows which entries may supply which hints:
 //
 //   mount       the path is no directory    the parent is a directory, the path is absent
 //   exclusive   any entry that is served    any entry that is served
@@ -19,24 +20,26 @@ namespace ragfs {
 
 class WriteHints {
  public:
-  // Call with the mutation's locks, before its intent. May poll the log. `mount` and the text of `path` must outlive
-  // this object.
+  // Call this while holding the mutation's locks, before appending its intent. It may poll the log. `mount` and the
+  // text of `path` must outlive this object.
   WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
              PathView path, const ListingUpdate::Findings& listed);
 
-  // Call after the intent. Omits the facts that another mutation may have changed since the constructor; the intent
-  // may have waited for a move to this path, for example.
+  // Call this after appending the intent. Returns the hints, except for those that another mutation may have made false
+  // since this object was constructed. For example, the intent may have had to wait for a rename to this path.
   CreationHints hints() const;
-  // Call after the intent. For a write with a `condition`, it names only a recent version that no mutation has changed
-  // since. An ETag cannot replace that check: all empty files have the same, and MinIO ignores it for a missing file.
+  // Call this after appending the intent. Returns what the cache knows about the file that the write replaces. For a
+  // write with a `condition`, the result contains the cached version only if the entry is recent and no mutation has
+  // changed the file since. A condition on the ETag cannot replace this test: all empty files have the same ETag, and
+  // MinIO ignores the condition if the file is missing.
   CachedTarget target(const VersionCondition& condition) const;
-  // Call after the mutation. Queues a check if it has relied on an old listing.
+  // Call this after the mutation. If the hints came from a listing that needs a revalidation, queues that revalidation.
   void check_old_listing() const;
 
  private:
   MountCacheState& mount_;
   PathView path_;
-  Stamp before_;  // the facts were valid at this stamp
+  Stamp before_;  // the cached entries behind the hints were valid at this stamp
   CreationHints hints_;
   CachedTarget target_;
   bool is_version_recent_ = false;

@@ -21,7 +21,7 @@ namespace {
 
 using BatchResults = std::vector<Result<WriteResult>>;
 
-// These two let Write::run() treat a single result as a batch of one.
+// as_batch() and fail_all() let Write::run() treat a single result as a batch of one.
 template <typename R>
 auto as_batch(R& result) {
   if constexpr (std::same_as<R, BatchResults>) {
@@ -65,7 +65,8 @@ struct BackendOutcome {
   bool aliased = false;
   bool may_apply_late = false;
 
-  // Aliased files are never cached. After an unknown outcome, the state of the path is uncertain.
+  // False if the path was reached through a link, because such files are never cached. Also false if the backend may
+  // still apply the call, because the state of the path is then uncertain.
   bool is_cacheable() const { return !aliased && !may_apply_late; }
 };
 
@@ -79,7 +80,7 @@ BackendOutcome summarize_results(R& result) {
 
 }  // namespace
 
-// One write, of one path or of a batch.
+// Runs one mutation, of one path or of a batch of paths.
 class WritePath::Write {
  public:
   Write(WritePath& writes, const Context& ctx, MutationPlan plan)
@@ -114,7 +115,7 @@ class WritePath::Write {
     if (proves_existence && outcome.is_cacheable()) add_known_paths(changes, results, began_ns);
     Result<void> finished = mutation_.publish(values, ctx_.deadline);
 
-    // Step 5: outwait a request that may be in transit.
+    // Step 5: if an unanswered request may still reach the backend, wait until it can no longer undo a later write.
     if (finished && needs_late_request_wait(outcome)) finished = wait_for_late_requests();
     if (!finished) {
       fail_successes(result, finished.error());
@@ -127,12 +128,15 @@ class WritePath::Write {
     return result;
   }
 
-  // After run(): the stamp of the commit, if it has succeeded and the changed paths are certainly as it has left them.
+  // Call this after run(). Returns the stamp of the commit if the mutation has succeeded and no other mutation can have
+  // changed its paths since.
   std::optional<Stamp> final_commit() const { return final_commit_; }
 
-  // For the backend call: the argument, with what the cache knows about the changed paths.
+  // The hinted() overloads return their argument for the backend call, extended by what the cache knows about the
+  // changed paths.
   CreationHints hinted(CreationHints given, size_t change = 0) const {
-    if (ctx_.bypass.cache) return given;  // the caller knows more than the cache
+    // A caller that bypasses the cache may know of changes that the cache lacks, so add no hints from the cache.
+    if (ctx_.bypass.cache) return given;
     CreationHints hints = change < hints_.size() ? hints_[change].hints() : CreationHints();
     hints.is_not_directory |= given.is_not_directory;
     return hints;
@@ -169,7 +173,8 @@ class WritePath::Write {
     if (mutation_.intent_lock() != nullptr) locked.emplace(ctx_).locks.intent = mutation_.intent_lock();
     R result = call_backend(locked ? *locked : ctx_);
     if (check_lock(ctx_)) return result;
-    // The change may have come before or after those of the lock's next holder.
+    // The caller's path lock has expired during the backend call. Report an unknown outcome, because our change may
+    // have been applied before or after the changes of the lock's next holder.
     Error error{.code = ErrorCode::timeout,
                 .message = "the path lock expired before the storage confirmed the change",
                 .client_safe = true,
@@ -202,14 +207,17 @@ class WritePath::Write {
 
   void add_batch_hints(std::span<const Change> changes) {
     for (const Change& change : changes) {
-      if (!writes_.mount_.cache_path(change.path).is_current()) return;  // each item could wait for the log
+      // Give up the remaining hints if the view of the log is not current, because each item could then wait for a
+      // poll.
+      if (!writes_.mount_.cache_path(change.path).is_current()) return;
       add_hints(change.path, ListingUpdate(writes_.mount_, writes_.core_, change.path, ObjectKind::file));
     }
   }
 
   void commit_changes(std::span<const Change> changes, const BackendOutcome& outcome) {
     for (const Change& change : changes) {
-      // The change is also visible under another name, which the intent did not cover.
+      // The path was reached through a link, so the change is also visible under another path. The intent did not cover
+      // that path, so add its directory to the commit.
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.prefetcher_ != nullptr) writes_.prefetcher_->on_change(change.path);
     }
@@ -219,14 +227,17 @@ class WritePath::Write {
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  // unmount() marks the mount and then reads the deferred wait. A mutation does the opposite, so one of them waits.
+  // In an exclusive mount, the wait for late requests is normally deferred until the unmount. If the mount has already
+  // been removed, this mutation waits itself. unmount() first sets is_unmounted() and then reads the end of the
+  // deferred wait, whereas a mutation first extends that wait and then reads is_unmounted(). At least one of the two
+  // therefore waits.
   Result<void> wait_for_late_requests() {
     if (writes_.mount_.is_unmounted())
       mutation_.extend_wait(writes_.mount_.identity()->coordinator->deferred_wait_end());
     return mutation_.wait_for_late_requests(ctx_.deadline);
   }
 
-  // The token of a lock file could expire during the wait.
+  // The mutation of a lock file never waits for late requests, because the lock's token could expire during the wait.
   bool needs_late_request_wait(const BackendOutcome& outcome) const {
     return outcome.succeeded && outcome.may_apply_late && !is_lock_file_;
   }
@@ -257,7 +268,8 @@ class WritePath::Write {
     }
   }
 
-  // Returns the values to store. Also notes the written versions, which OutsideChanges needs right after the commit.
+  // Returns the values to store. Also records the written versions in OwnWrites. This must happen before the commit,
+  // because OutsideChanges uses them right after the commit to recognize this process's own writes.
   std::vector<NewValue> collect_values(std::span<const Change> changes, std::span<const Result<WriteResult>> results,
                                        int64_t began_ns) const {
     BackendCacheState& identity = *writes_.mount_.identity();
@@ -277,8 +289,8 @@ class WritePath::Write {
   WritePath& writes_;
   const Context& ctx_;
   Mutation mutation_;
-  std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
-  std::vector<WriteHints> hints_;          // of the first changes
+  std::optional<ListingUpdate> listings_;  // set for a single file write, mkdir or lock file in an object store
+  std::vector<WriteHints> hints_;          // hints_[i] belongs to change i; later changes may have no hints
   bool is_lock_file_ = false;
   std::optional<Stamp> final_commit_;
 };
@@ -286,7 +298,8 @@ class WritePath::Write {
 // --- Operations on one path ---
 
 FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
-  if (directories_.uses_known_paths()) {  // only a write takes hints
+  // In an object store, create the file with write(), because the backend's create() accepts no hints.
+  if (directories_.uses_known_paths()) {
     const Result<WriteResult> written = write(ctx, path, "", 0, WriteFlag::create_new, {});
     FlaggedResult<void> created = drop_value(written);
     add_flags(created, flags_of(written));
@@ -385,9 +398,10 @@ Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  // An object store creates nothing, because a directory appears with its first file.
+  // In an object store, this call creates nothing and so needs no mutation: a directory appears with its first file.
   if (backend_.traits().has_prefix_directories()) return backend_.ensure_parent_dirs(ctx, path, mode);
-  // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
+  // The parent usually exists, so test that with a stat first. This avoids a mutation, which would invalidate the
+  // listings of all ancestors.
   const ReadStart start =
       directories_.is_enabled() ? core_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
   if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) {
@@ -406,12 +420,15 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
                                       const VersionCondition& condition) {
-  // The stat only decides whether old entries are swept. Validity does not depend on it, so it needs no lock.
+  // This stat only decides whether the provider is later swept for the invalid entries below the two paths. The
+  // validity of entries does not depend on its result, so it may run before the locks are taken.
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
   for (const PathView side : {from, to}) {
     plan.lock(side, PathLockKind::subtree);
-    plan.affect_subtree(side);  // even for a file, because another process may replace it with a directory
+    // Invalidate the subtree even if the stat found a file, because another process may replace that file with a
+    // directory before the rename.
+    plan.affect_subtree(side);
     if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
   }
   return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
@@ -423,7 +440,8 @@ FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathVi
   MutationPlan plan = plan_path(from);
   plan.lock(to, PathLockKind::exact);
   plan.affect_path(to);
-  // If the source is a symlink to a directory, paths appear below the target.
+  // Invalidate the target's whole subtree, because the source may be a symlink to a directory. New paths then appear
+  // below the target.
   if (backend_.traits().may_have_aliases()) plan.affect_subtree(to);
   return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
     return backend_.replace(locked, from, to);
@@ -436,7 +454,8 @@ Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView 
   Write write(*this, ctx, std::move(plan));
   return write.run(to, [&](const Context& locked) -> Result<WriteResult> {
     if (!mount_.answers_write_checks() || !directories_.uses_known_paths()) return backend_.copy(locked, from, to);
-    CopyItem item(from, to);  // only a batch takes hints
+    // Use a batch of one item, because the backend's copy() accepts no hints.
+    CopyItem item(from, to);
     item.hints = write.hinted(item.hints);
     return std::move(backend_.copy_many(locked, {&item, 1}).front());
   });
@@ -501,7 +520,7 @@ void WritePath::plan_copy(PathView source, PathView target, MutationPlan& plan) 
   plan.lock(source, PathLockKind::shared);
   plan.lock(target, PathLockKind::exact);
   plan.affect_file(target);
-  plan.affect_ancestors(target);  // a copy creates the missing ones
+  plan.affect_ancestors(target);  // A copy creates the missing ancestors of its target.
   plan.declare_no_removal();
 }
 
@@ -520,12 +539,13 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 
 // --- Symlinks ---
 
-// The intent did not name that directory, so concurrent reads may see the old or the new state. Reads that start after
-// the mutation see the new one. If the directory cannot be determined, the result is the root of the mount.
+// Only the commit names the returned directory; the intent did not. Reads that overlap the mutation may therefore see
+// the old or the new state, but reads that start after the mutation see the new state. If the directory cannot be
+// determined, the result is the root of the mount.
 Path WritePath::real_directory(const Context& ctx, PathView path) const {
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
-  // For /link/file, the change is in the directory that /link points to. If the last component is a symlink, or the
-  // parent contains none (a hard link), the change may be anywhere.
+  // For /link/file, the change is in the directory that /link points to. The change may be anywhere in two cases: the
+  // last component is a symlink, or the parent path contains no symlink, so that the file must be a hard link.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
   return known ? *parent : Path();
 }

@@ -1,8 +1,8 @@
 // WritePath: the mutations of one cached mount.
 //
 // Each method plans the locks and invalidations of its operation. Write::run() in write_path.cc then performs the steps
-// that all of them share. Mutations are logged even if the mount's cache is off, because another mount or process may
-// cache the same backend.
+// that all of them share. Mutations are appended to the invalidation log even if the mount's cache is off, because
+// another mount or process may cache the same backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -55,8 +55,8 @@ class WritePath {
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
 
-  // Each runs as one mutation. The paths must be distinct. The copies must be able to run in any order; see
-  // are_independent() in file_system.h.
+  // write_many() and copy_many() run all items as one mutation. The paths must be distinct. The copies must be able to
+  // run in any order; see are_independent() in file_system.h.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items);
 
@@ -67,7 +67,7 @@ class WritePath {
   // A path that a backend call changes.
   struct Change {
     PathView path;
-    std::optional<std::string_view> content = {};  // of a whole-file write
+    std::optional<std::string_view> content = {};  // the new content, if the call writes the whole file
     bool is_mkdir = false;
   };
   class Write;
@@ -76,15 +76,15 @@ class WritePath {
   // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates.
   MutationPlan plan_file(PathView target) const;      // for an operation that creates or changes a file
   MutationPlan plan_path(PathView target) const;      // `target` may be a directory, so its listing is affected
-  MutationPlan plan_creation(PathView target) const;  // the same for an operation that removes nothing
+  MutationPlan plan_creation(PathView target) const;  // like plan_path(), for an operation that removes nothing
   MutationPlan plan_subtree(PathView path) const;     // locks and affects everything at and below the path
   // Adds one copy to `plan`. The source gets a shared lock and is not affected.
   static void plan_copy(PathView source, PathView target, MutationPlan& plan);
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
-  // For a `path` that the backend reported as aliased: the directory of this mount that contains the real location of
-  // the change, which the plan did not cover.
+  // Call this if the backend has reported `path` as aliased, that is, reached through a symlink or hard link. Returns
+  // the directory of this mount that contains the real location of the change, which the plan did not cover.
   Path real_directory(const Context& ctx, PathView path) const;
   // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;

@@ -10,7 +10,9 @@
 namespace ragfs {
 
 Result<void> CacheCommands::flush(Deadline deadline) const {
-  for (const ManagedMount& mount : mounts_) (void)mount.file_system->cache();  // a child has to mount them first
+  // In a child of fork(), cache() reopens each mount. That must happen first, because CacheCore::flush() covers only
+  // the backends that are mounted in this process.
+  for (const ManagedMount& mount : mounts_) (void)mount.file_system->cache();
   return process_->core().flush(deadline);
 }
 
@@ -80,14 +82,16 @@ Result<WarmReport> CacheCommands::warm(const Context& ctx, PathView path) const 
   return report;
 }
 
-// A token consists of the paths of a mount and of a file within it, in hexadecimal and separated by a hyphen.
+// A token consists of the path of a mount and the path of a file within that mount. Both are in hexadecimal, and a
+// hyphen separates them.
 Result<WarmReport> CacheCommands::warm_subtree(const Context& ctx, PathView path, std::string_view token,
                                                WarmPass pass) const {
   WarmReport report;
   Result<void> found = fail_at(ErrorCode::not_found, path);
   const auto step = [&](const ManagedMount& mount, PathView relative, PathView after) -> Result<void> {
     auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, after, pass, report);
-    if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
+    // Ignore a path that is missing in this mount, because other mounts may still lie below `path`.
+    if (!warmed && warmed.error().code == ErrorCode::not_found) return {};
     found = {};
     return warmed;
   };

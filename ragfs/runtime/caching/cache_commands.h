@@ -34,22 +34,27 @@ class CacheCommands {
   // Invalidates `path` and everything below it. Errors: timeout.
   Result<void> invalidate(PathView path) const;
   // Compares the entries at and below `path` with the backends, and invalidates those that differ.
-  // With a `token`, it makes one step, as warm_subtree() does. Errors: not_found; timeout; invalid_argument.
+  // With a `token`, it does only one short step, as warm_subtree() does. Errors: not_found; timeout; invalid_argument.
   Result<VerifyReport> verify(const Context& ctx, PathView path, std::optional<std::string_view> token = {}) const;
-  // The most frequently read paths at and below `path`, hottest first. Reads of the previous run count less.
+  // Returns the hot keys: the most frequently read paths at and below `path`, in descending order of their reads. Reads
+  // from the previous run of the process have a lower weight.
   std::vector<HotKey> hot_keys(PathView path, size_t limit) const;
-  // Reads the hot keys that are not cached. Errors: timeout.
+  // Loads those hot keys at and below `path` that are not cached. Errors: timeout.
   Result<WarmReport> warm(const Context& ctx, PathView path) const;
-  // One short step of loading all listings and files at and below `path`. `token` is empty at first and then
-  // WarmReport::next. Errors: those of read_dir(); invalid_argument.
+  // Does one short step of loading all listings and files at and below `path` into the cache. Pass an empty `token` for
+  // the first step, and the previous result's WarmReport::next for each later step.
+  // Errors: those of read_dir(); invalid_argument.
   Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) const;
-  // Erases the entries of an account (the first name below a mount) from all tiers, and returns the number of copies.
-  // Errors: not_supported if the provider cannot scan; timeout and those of the provider, which may leave some entries.
+  // Deletes the entries of an account (the first path component below a mount) from the provider and the near cache.
+  // Returns the number of copies that the provider has deleted.
+  // Errors: not_supported if the provider cannot enumerate its entries; timeout and the provider's errors, after which
+  // some entries may remain.
   Result<uint64_t> purge(std::string_view account, Deadline deadline = Deadline::never()) const;
 
  private:
-  // One step of work on all mounts of `path`, from `token` on. `step` may end it by setting `next` to its last path,
-  // which becomes the token of the next step. Errors: invalid_argument; those of `step`.
+  // Does one step of a command that spans all mounts at and below `path`. It calls `step` for each mount, starting at
+  // the position in `token`. To stop early, `step` sets `next` to the last path that it has processed. This function
+  // then turns `next` into the token for the following step. Errors: invalid_argument; those of `step`.
   using MountStep = std::function<Result<void>(const ManagedMount& mount, PathView relative, PathView after)>;
   Result<void> continue_in_mounts(PathView path, std::string_view token, std::string& next,
                                   const MountStep& step) const;

@@ -19,21 +19,23 @@
 namespace ragfs {
 namespace {
 
-// Only the Redis provider can be opened a second time. An engine's SDK or a program's own provider may have lost its
-// threads, so a child uses its own memory instead. No entry's validity depends on the provider.
+// Returns the configuration for a child of fork(). Only the Redis provider can be opened a second time. An engine's SDK
+// or a program's own provider may have lost its threads in the fork, so the child uses the embedded provider, in
+// memory, instead. This is safe, because the validity of an entry does not depend on its provider.
 Config config_for_child(Config config) {
   CacheConfig& cache = config.cache;
   if (cache.custom_provider != nullptr || (cache.provider != "redis" && cache.provider != "disabled")) {
     cache.provider = "embedded";
     cache.custom_provider = nullptr;
   }
-  cache.embedded.disk = {};  // the directories belong to the parent
+  cache.embedded.disk = {};  // Use no cache disks, because their directories belong to the parent.
   cache.warm_on_start = false;
   return config;
 }
 
-// The backend keeps the files that it has opened. The watcher, the presence locks and a child of fork() open them by
-// name later, when the working directory or a symlink may have changed.
+// Makes the local paths of `tree` absolute and resolves their symlinks. The backend has already opened its files, but
+// the watcher, the presence locks and a child of fork() open them later by name. By then, the working directory or a
+// symlink may have changed.
 MountedTree with_canonical_paths(MountedTree tree) {
   if (const LocalRoot* root = tree.backend->services().local_root) tree.config.local_dir = root->path();
   for (std::string* path : {&tree.config.local_dir, &tree.config.sql.db_path}) {
@@ -44,7 +46,8 @@ MountedTree with_canonical_paths(MountedTree tree) {
   return tree;
 }
 
-// Gives `tree` and `config` the backend identity that `root` has now. Turns the cache off if there is none.
+// Updates `tree` and `config` with the backend identity of the directory that is now at the path of `root`. Turns the
+// mount's cache off if no usable directory is there.
 void relocate_mount(const LocalRoot& root, MountedTree& tree, MountCacheConfig& config) {
   auto opened = LocalBackend::open({.root_dir = root.path()});
   if (!opened || !root.check(PathView())) {
@@ -68,7 +71,8 @@ SlowCalls log_slow_calls(const std::shared_ptr<Log>& log, int64_t threshold_ms, 
   return slow;
 }
 
-// Grants no log, so that reads revalidate and mutations fail.
+// Replaces a LogSource that could not be created. It always returns that error instead of a log, so reads revalidate
+// their entries and mutations fail.
 class FailedLogSource final : public LogSource {
  public:
   explicit FailedLogSource(Error error) : error_(std::move(error)) {}
@@ -78,7 +82,8 @@ class FailedLogSource final : public LogSource {
   const Error error_;
 };
 
-// The first scan of a large local tree is no reason for a warning. Nor is a tree that was never written.
+// True if the user should be warned that every hit is revalidated. There is no warning if the cause is a normal
+// start-up phase: a large local tree is still being scanned for the first time, or the tree has never been written.
 bool needs_warning(const CoordinationStatus& status) {
   return status.mode == CoordinationMode::revalidate && status.startup == StartupPhase::none;
 }
@@ -126,7 +131,7 @@ std::shared_ptr<ProcessCache> CacheManager::process() const {
   if (!joined) {
     warnings.push_back(joined.error().text() + "; this child process continues without the cache");
     config.cache.enabled = false;
-    joined = ProcessCache::join(config, log_, warnings);  // opens nothing that can fail
+    joined = ProcessCache::join(config, log_, warnings);  // cannot fail, because the cache is now disabled
   }
   for (const std::string& warning : warnings) log_->write(LogLevel::warn, warning);
   return process_ = std::move(joined).value();
@@ -138,7 +143,8 @@ ReopenableParts CacheManager::open_mount(const MountPlan& plan, std::unique_ptr<
   const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
   MountCacheConfig config = plan.config;
   config.enabled = config.enabled && config.cacheable && process->caches() && !closed_;
-  // The constructor below calls it if the tree has no other mount in this ProcessCache.
+  // The constructor of CachedFileSystem below calls this function, unless the same backend identity is already mounted
+  // in this ProcessCache.
   config.use.make_coordinator = [&](CoordinatorOptions options) {
     options.caches = process->caches();
     options.on_change = [mode_log](const CoordinationStatus& status) { mode_log->write(status); };
@@ -170,7 +176,9 @@ ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
   if (root != nullptr && !root->is_local()) plan.config.cacheable = false;
   const auto claim = process()->claim_identity(plan.tree.backend);
   auto source = make_log_source({plan.tree.config, claim.value_or(plan.tree.backend)}, config_, log_);
-  if (!claim && claim.error().code == ErrorCode::config) {  // a child of fork() has mounted a copy in the meantime
+  // While the mount was being reopened in a child of fork(), the child has mounted another copy of the same database.
+  // Give this mount a separate identity without a log, so that the two copies share no entries.
+  if (!claim && claim.error().code == ErrorCode::config) {
     plan.config.identity = "refused:" + plan.tree.backend->traits().identity;
     plan.config.enabled = false;
     source = std::unexpected(claim.error());
@@ -180,7 +188,8 @@ ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
   parts.root_changes = root_changes;
   if (root_changes > 0) {
     parts.file_system->require_revalidation(PathView());
-    root->follow();  // the directory may have been replaced again before it was watched
+    // Look up the root again, because it may have been replaced once more before the new watcher started.
+    root->follow();
   }
   return parts;
 }
@@ -220,13 +229,14 @@ void CacheManager::add(const OpenedMount& mount) {
     const ForkSafeLock lock(mutex_);
     mounts_.push_back({mount.path, mount.cache, mount.uses_cache});
   }
-  // set_on() or close() may have run since wrap().
+  // Apply the current state, because set_on() or close() may have run since wrap() and has then missed this mount.
   if (mount.uses_cache) mount.cache->cache()->set_enabled(on_);
   if (closed_) mount.cache->stop_caching(Deadline::in_ms(0));
 }
 
 void CacheManager::remove(const ReopeningFileSystem& wrapped) {
-  const std::vector<ManagedMount> before = mounts();  // keeps the mount alive until the lock is released
+  // This copy keeps the mount alive until the mutex below has been released, so the mount is never destroyed under it.
+  const std::vector<ManagedMount> before = mounts();
   const auto is_it = [&](const ManagedMount& mount) { return mount.file_system.get() == &wrapped; };
   const auto found = std::ranges::find_if(before, is_it);
   if (found == before.end()) return;
@@ -248,7 +258,8 @@ CacheReport CacheManager::report() const {
   const std::shared_ptr<ProcessCache> process = this->process();
   CacheSnapshot snapshot{.is_on = on_, .is_closed = closed_, .is_shared = config_.cache.shared};
   {
-    const ForkSafeLock lock(mutex_);  // so that a concurrent remove() is counted exactly once
+    // Copy both fields under one lock, so that the counters of a mount that is being removed are included exactly once.
+    const ForkSafeLock lock(mutex_);
     snapshot.mounts = mounts_;
     snapshot.removed_counts = removed_counts_;
   }
@@ -269,7 +280,8 @@ void CacheManager::set_on(bool on) {
 }
 
 void CacheManager::revalidate(const std::vector<Path>& paths) {
-  constexpr size_t kMaxFiles = 16;  // about one round trip; the caller may never read them
+  // Limit the work to about one round trip of parallel requests, because the caller may never read these files.
+  constexpr size_t kMaxFiles = 16;
   for (const ManagedMount& mount : mounts()) {
     std::vector<PathView> files;
     for (const PathView path : paths) {
@@ -304,7 +316,7 @@ Result<void> CacheManager::close(Deadline deadline) {
     const MutexLock lock(process_mutex_);
     process = process_;
   }
-  if (process == nullptr) return {};  // a child of fork() that has made no call
+  if (process == nullptr) return {};  // This is a child of fork() that has not opened a cache.
   // Stop prefetching first, but leave three quarters of the time for the provider.
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
@@ -320,7 +332,7 @@ void CacheManager::wait_for_late_requests() const {
     const MutexLock lock(process_mutex_);
     process = process_;
   }
-  if (process == nullptr) return;  // a child of fork() that has made no call
+  if (process == nullptr) return;  // This is a child of fork() that has not opened a cache.
   for (const std::shared_ptr<BackendCacheState>& backend : process->core().backends().attached()) {
     const Deadline end = backend->coordinator->deferred_wait_end();
     if (end.expired()) continue;

@@ -29,7 +29,7 @@ inline constexpr std::string_view kNonLocalReason =
     "shows "
     "whether it has changed, so a cache would gain nothing. For cached reads, use a local disk, S3 or SQL";
 
-// The counters that are kept per mount (cache_counters.h).
+// The state of one mount, with the counters that are kept per mount (cache_counters.h).
 struct CacheMountReport {
   std::string path;
   std::vector<std::pair<std::string, uint64_t>> counters;
@@ -65,7 +65,7 @@ struct CacheReport {
   std::vector<std::pair<std::string, uint64_t>> provider_errors;  // by kind
   std::optional<ProviderTrouble> provider_trouble;
   std::vector<CacheLatency> latencies;
-  uint64_t inflight_active = 0;  // backend reads that other callers can share
+  uint64_t inflight_active = 0;  // running backend reads that other callers can join (single-flight)
   uint64_t retry_pending = 0;    // failed deletes that wait for a retry
   std::vector<ProviderMetric> provider_metrics;
   std::vector<ProviderDisk> disks;

@@ -42,10 +42,11 @@ Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_
 }  // namespace
 
 // Another process may mount a parent directory or a shorter S3 prefix, and reach the same files under another identity.
-// The presence locks detect it through `enclosing`.
+// `enclosing` therefore lists the identities of those larger trees, so that the presence locks detect such a process.
 HostTree host_tree_of(const MountConfig& config, const Backend& backend) {
   const std::string& identity = backend.traits().identity;
-  // The namespace is not part of the hash, so that all processes of a tree use one log.
+  // The hash omits the cache's namespace, so that all processes that use a tree share one log, even if their namespaces
+  // differ.
   HostTree tree{.tree_hash = hash64(identity), .identity_hash = hash64(identity)};
   std::error_code error;
   if (backend.services().local_root != nullptr) {
@@ -55,19 +56,22 @@ HostTree host_tree_of(const MountConfig& config, const Backend& backend) {
       tree.enclosing.push_back(hash64(outer.identity));
       if (!outer.path.empty()) tree.directories[tree.enclosing.back()] = outer.path;
     }
-    // A process without statx(2) cannot read the directory's birth time, and so computes another identity.
+    // A process without statx(2) cannot read the directory's birth time, and so computes another identity for the same
+    // directory. Add that identity to `enclosing`, so that such a process is detected too.
     if (const std::string alias = identity_without_birth_time(identity); alias != identity) {
       tree.enclosing.push_back(hash64(alias));
       tree.directories[tree.enclosing.back()] = directory;
     }
   }
-  // Lock the database's directory, not the file. Closing any descriptor of the file would release SQLite's POSIX locks.
+  // Put the presence locks on the database's directory, not on its file. Closing any descriptor of that file would
+  // release SQLite's own POSIX locks.
   if (config.type == "sqlfs" && config.sql.backend == "sqlite") {
     tree.directories[tree.identity_hash] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
   }
   if constexpr (feature::kS3.built) {
     if (!identity.starts_with("s3:")) return tree;
-    // Mounts of one prefix with different key encodings have different identities, but must see each other's locks.
+    // Mounts of one S3 prefix with different key encodings have different identities, but must see each other's
+    // presence locks. The locks therefore use the hash of the prefix, which is the last one that this loop adds.
     for (const std::string& prefix : s3::storage_prefixes(identity)) tree.enclosing.push_back(hash64(prefix));
     tree.identity_hash = tree.enclosing.back();
     tree.enclosing.pop_back();

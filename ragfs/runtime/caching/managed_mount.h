@@ -20,8 +20,9 @@ struct ManagedMount {
   bool uses_cache = false;
 };
 
-// Calls `visit` for the mount that contains the absolute `path`, with the path relative to that mount. Then calls it
-// for each mount below `path`, with the root. Errors: the first one of `visit`, which ends the iteration.
+// Calls `visit` for the mount that contains the absolute `path`, and passes the path relative to that mount. Then calls
+// `visit` for each mount below `path`, and passes that mount's root.
+// Errors: the first error of `visit`, which ends the iteration.
 Result<void> for_each_mount(std::span<const ManagedMount> mounts, PathView path,
                             const std::function<Result<void>(const ManagedMount&, PathView)>& visit);
 

@@ -1,4 +1,5 @@
-// ModeLog: logs the changes of a tree's coordination mode, once its first mount is complete.
+// ModeLog: writes a log line when the coordination mode of a backend changes (host, redis or revalidate). It logs no
+// mode until start(), which is called once the backend's first mount has been opened.
 //
 // Thread safety: all methods may be called from any thread.
 #pragma once
@@ -16,7 +17,8 @@ class ModeLog {
  public:
   ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
 
-  // `is_quiet`: a working mode is logged only after a warning.
+  // Starts logging. If `is_quiet`, nothing is logged about the modes `host` and `redis` until the mode `revalidate` has
+  // caused a warning.
   void start(bool is_quiet) {
     is_quiet_ = is_quiet;
     is_started_ = true;

@@ -28,8 +28,9 @@ CachePolicyConfig policy_config(const CacheConfig& cache) {
   return out;
 }
 
-// The kernel caches local files, so they get no blocks. Neither does a mount whose size limit is below the default,
-// because that limit says that large files should stay out of the cache.
+// Returns the settings for caching large files in blocks. Blocks are off for local files, because the kernel caches
+// those. They are also off if `max_file_size_bytes` is below its default, because such a limit means that the user
+// wants to keep large files out of the cache.
 BlockConfig block_config(const Config& settings, const FileSystemTraits& traits, const ProviderCapabilities& provider) {
   BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !settings.is_long_running};
   if (!traits.costs.at_least(CallCost::local_query)) return {};
@@ -82,7 +83,9 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.on_tree_scan_failure = log_tree_scan_failures(log, path);
   if (settings.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = settings.cache.scan_requests_per_minute;
-  // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
+  // By default, grep in a database uses the cache only if repeated searches will be plain hits. Otherwise the
+  // database's own search needs fewer statements: a single command would first have to fill its empty cache, and a
+  // shared mount would check the version of every file.
   const bool repeats_hit = settings.is_long_running && !config.use.shared;
   config.cached_grep = mount.config.cached_grep.value_or(traits.costs.at_least(CallCost::high_latency) ||
                                                          (traits.costs.batched_reads && repeats_hit));

@@ -21,16 +21,17 @@ struct OpenedMount {
   MountConfig config;
   Path path;
   std::shared_ptr<Backend> backend;
-  // Its entries are then revalidated once: the cache may hold some from an earlier mount of the same storage, and other
-  // programs may have changed the files since then.
+  // True if the mount is added to a running Instance. Its entries are then revalidated once: the cache may hold entries
+  // from an earlier mount of the same storage, and other programs may have changed the files since then.
   bool is_added_after_start = false;
-  // Until then, OpenViking's own module may write the storage too, so every hit is revalidated.
+  // The end of the upgrade period, if there is one. Until that time, OpenViking's own module may write the storage too,
+  // so every hit is revalidated.
   std::optional<Deadline> upgrade_period_end = {};
-  // OpenViking's own module, which does not use the invalidation log, cannot be writing the storage. Either the user
-  // has set `exclusive: true`, or this process holds the lock of OpenViking's workspace.
+  // True if OpenViking's own module, which does not use the invalidation log, cannot be writing the storage. That is
+  // known if the user has set `exclusive: true`, or if this process holds the lock of OpenViking's workspace.
   bool excludes_upstream = false;
 
-  // Set by CacheManager::wrap(), which a control backend skips.
+  // CacheManager::wrap() sets the next three fields. It is not called for a control backend, such as queuefs.
   std::shared_ptr<ReopeningFileSystem> cache = {};
   std::shared_ptr<const OperationStats> backend_calls = {};
   bool uses_cache = false;

@@ -23,7 +23,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kStartTimeoutMs = 2'000;
-constexpr int64_t kRegistryTimeoutMs = 60'000;  // for another client of this process to open or close
+// How long join() waits while another client of this process opens or closes the same ProcessCache.
+constexpr int64_t kRegistryTimeoutMs = 60'000;
 
 // The caches that are open in this process, by registry_key().
 struct Registry {
@@ -39,8 +40,8 @@ struct Registry {
   std::map<std::string, Slot> slots RAGFS_GUARDED_BY(mutex);
 };
 
-// Returns the registry of this process. A child of fork() creates a new one and leaks the parent's, whose mutex may be
-// locked.
+// Returns the registry of this process. A child of fork() creates a new registry. It leaks the parent's registry
+// instead of destroying it, because that registry's mutex may have been locked at the time of the fork.
 Registry& process_registry() {
   static std::atomic<Registry*> current{nullptr};
   Registry* seen = current.load();
@@ -55,11 +56,12 @@ bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provi
 
 bool is_engine(const CacheConfig& cache) { return cache.provider == "mooncake" || cache.provider == "yuanrong"; }
 
-// A single command must not spend seconds on a Redis server that hangs. It gains little from the cache.
+// Returns the timeout of the provider's health check at start-up. It is short for a single command with Redis: the
+// command gains little from the cache, so it should not wait for seconds if the server hangs.
 int64_t start_timeout_ms(const Config& config) {
   const CacheConfig& cache = config.cache;
   constexpr int64_t kRoundTrips = 5;  // connecting, TLS, authentication, the slot map and the check itself
-  constexpr int64_t kMinMs = 250;     // a healthy server on a busy machine must keep its hits
+  constexpr int64_t kMinMs = 250;     // long enough for a healthy server on a busy machine
   if (cache.provider != "redis" || config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
   return std::clamp(kRoundTrips * cache.effective_operation_timeout_ms(), kMinMs, kStartTimeoutMs);
 }
@@ -68,7 +70,7 @@ CacheCoreConfig coherence_config(const CacheConfig& cache) {
   CacheCoreConfig out;
   out.batch_width = 16;  // matches the parallel requests of one s3fs call
   out.name_space = cache.name_space;
-  // Without a cache, invalidation cannot fail.
+  // Ignore strict mode if the cache is disabled, because there is then no cache update that could fail.
   const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
   out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
@@ -87,7 +89,8 @@ CacheCoreConfig coherence_config(const CacheConfig& cache) {
   return out;
 }
 
-// Returns the settings of the provider, the CacheCore and the logs as text. The others apply to each mount separately.
+// Returns the settings of the provider, the CacheCore and the invalidation logs as text. Clients with the same text
+// share a ProcessCache. The other settings are left out, because they apply to each mount separately.
 std::string registry_key(const Config& config) {
   const CacheConfig& cache = config.cache;
   const std::string prefix = "storage.agfs.cache.";
@@ -112,7 +115,7 @@ std::string registry_key(const Config& config) {
 Result<std::string> make_state_dir(const Config& config) {
   const CacheConfig& cache = config.cache;
   const bool has_disks = !cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty();
-  // Without mounts, the program adds them later.
+  // If the configuration has no mounts, the program will add them later, so assume that there will be hot keys to save.
   const bool has_hot_keys =
       cache.hot_keys && (config.mounts.empty() || std::ranges::any_of(config.mounts, &MountConfig::is_persistent));
   if (cache.state_dir.empty() && !has_disks && !has_hot_keys) return "";
@@ -203,10 +206,12 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
 }
 
 Result<void> ProcessCache::check_health(Deadline deadline) {
-  // A node that hangs uses up the time of the check, so a third is reserved for the other nodes.
+  // Give the health check only two thirds of the time. A cache server that hangs uses all of that, and the last third
+  // is needed to test the other servers.
   Result<void> healthy = provider_->health(Deadline::in_ns(deadline.remaining_ns() / 3 * 2));
   if (!healthy && !has_working_node(deadline)) return healthy;
-  // A probe of the failed node would exceed the deadline, so it is sent only if the whole provider is bypassed.
+  // is_available() may send a probe that lets the circuit breaker close. A probe of a failed server would exceed the
+  // deadline. If a server has failed, the probe is therefore sent only if the breaker bypasses the whole provider.
   GuardedProvider& guard = core().provider();
   if (healthy || guard.state() != BreakerState::closed) (void)guard.is_available();
   return with_effect(Effect::partial, std::move(healthy));
@@ -218,7 +223,8 @@ bool ProcessCache::has_working_node(Deadline deadline) {
   for (int tried = 0; tried < kMaxProbeKeys; ++tried, ++probe_number_) {
     const CacheKey key(fmt::format("ragfs-probe:node:{}", probe_number_.load()));
     const Deadline until = Deadline::in_ns(timeout_ns);
-    // Mooncake's master answers a miss without any storage node.
+    // Test an engine with a put. A get would prove nothing, because Mooncake's master answers a miss without contacting
+    // any storage server.
     if (is_engine_ && provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, until)) return true;
     if (!provider_->node_of(key).empty() && provider_->get(key, until)) return true;
   }
@@ -244,7 +250,8 @@ Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& 
     saved_hot_keys_ = std::move(saved);
   }
   core_ = std::make_unique<CacheCore>(std::move(coherence), provider_, Clock::system(), *std::move(near));
-  if (!caches_) core_->writer().stop();  // otherwise every delete would fail, and close() would wait for its retries
+  // Without a cache, stop the writer. Otherwise every delete would fail, and close() would wait for the retries.
+  if (!caches_) core_->writer().stop();
   return {};
 }
 
@@ -275,7 +282,7 @@ std::shared_ptr<TreeWatch> ProcessCache::watch_of(const std::shared_ptr<Backend>
     std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
     if (std::shared_ptr<TreeWatch> existing = watches_[identity].lock()) return existing;
   }
-  // Concurrent mounts may each create one, which is harmless.
+  // The mutex is not held here, so concurrent mounts may each create a TreeWatch. That is harmless.
   auto created = std::make_shared<TreeWatch>(backend, share_core());
   const MutexLock lock(mutex_);
   watches_[identity] = created;
@@ -290,7 +297,8 @@ Result<std::shared_ptr<Backend>> ProcessCache::claim_identity(const std::shared_
     std::erase_if(claims_, [](const auto& each) { return each.second.expired(); });
     std::weak_ptr<Backend>& known = claims_[backend->traits().identity];
     claim = known.lock();
-    // The claim has its own reference count, so that other users of the backend do not prolong it.
+    // Give the claim its own reference count, so that it ends when the last result of this function is destroyed, even
+    // if other code still holds the backend.
     if (claim == nullptr) known = claim = {std::make_shared<std::shared_ptr<Backend>>(backend), backend.get()};
   }
   RAGFS_ASSIGN_OR_RETURN(const bool is_same, is_same_storage(*claim, *backend));
@@ -300,8 +308,9 @@ Result<std::shared_ptr<Backend>> ProcessCache::claim_identity(const std::shared_
               "up; use a separate process for each copy, or give the copy another database name");
 }
 
-// Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
-// kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
+// The saved read counts are at least halved, so that the reads of this run soon outweigh them. They are also scaled so
+// that their total is at most about kMaxReads. That is well below HotKeys::kDecayEvery, so restoring them does not
+// trigger a decay of the counts.
 bool ProcessCache::restore_hot_keys(BackendCacheState& backend) {
   HotKeysOfBackend saved;
   {
@@ -334,10 +343,11 @@ void ProcessCache::save_hot_keys() const {
 
 Result<void> ProcessCache::close(Deadline deadline) {
   if (caches_) save_hot_keys();
-  // Draining gets 4/5 of the time, so that some remains for closing the provider.
+  // Waiting for mutations and pending deletes gets 4/5 of the time, so that some remains for closing the provider.
   const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
   if (core_->gate().wait_until_empty(drain)) {
-    // These deletes have failed before, and their entries only take space. An outage must not delay every command.
+    // Wait only briefly for the pending deletes, so that a provider outage does not delay the exit of every command.
+    // These deletes have already failed once, and their entries are invalid and only take space.
     constexpr int64_t kRetriedDeletesMs = 250;
     (void)core_->invalidation_worker().drain(Deadline::earlier(drain, Deadline::in_ms(kRetriedDeletesMs)));
   }

@@ -16,7 +16,9 @@ WatchProgress catch_up(const ReopenableParts& parts) {
   return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(kCatchUpMs);
 }
 
-// A watcher stops when its own path leads to another directory. A second mount may have another path.
+// True if the watcher proves that the root directory has not been replaced. A watcher stops when its path leads to
+// another directory, so a running watcher is such a proof, but only for its own path. A second mount may share the
+// watcher and reach the directory by another path.
 bool proves_same_root(const ReopenableParts& parts, WatchProgress progress, const LocalRoot& root) {
   return progress == WatchProgress::current && parts.watch->directory() == root.path();
 }
@@ -49,8 +51,10 @@ void ReopeningFileSystem::reopen_if_outdated() {
   ReopenableParts old = *parts_.pin();
   if (!is_outdated(old)) return;
   if (old.file_system != nullptr) {
-    old.file_system->set_enabled(false);  // its keys name the previous directory
-    old.watch = nullptr;                  // it has stopped, so the same directory must get a new one
+    old.file_system->set_enabled(false);  // Its cache keys belong to the previous directory.
+    // Release the watch before reopening. It has stopped, and if the same directory is opened again, the new parts must
+    // not get this stopped watch from the ProcessCache.
+    old.watch = nullptr;
     parts_.replace(std::make_shared<const ReopenableParts>(old));
   }
   parts_.replace(std::make_shared<const ReopenableParts>(reopen_()));
@@ -60,7 +64,9 @@ void ReopeningFileSystem::reopen_if_outdated() {
 void ReopeningFileSystem::prepare(Operation operation) {
   if (root_ != nullptr) {
     const Pin parts = parts_.pin();
-    // The event of a new directory covers its subtree. If it came after this write, the file's next read would miss.
+    // If this process has just created a directory, process its inotify event before the write. That event invalidates
+    // the directory's whole subtree. If it came after the write, it would invalidate the written file's entry too, and
+    // the next read would miss.
     if (operation == Operation::write && root_->take_new_directory()) (void)catch_up(*parts);
     const WatchProgress progress = may_hit(operation) ? catch_up(*parts) : WatchProgress::unwatched;
     if (progress == WatchProgress::behind) parts->file_system->require_revalidation(PathView());
@@ -72,10 +78,12 @@ void ReopeningFileSystem::prepare(Operation operation) {
 bool ReopeningFileSystem::try_catch_up(const ReopenableParts& parts) const {
   if (!parts.file_system->enabled()) return false;
   if (parts.watch != nullptr) {
-    // Without the watcher's proof, the root must be looked up, which could block an event loop on a stalled disk.
+    // If the watcher cannot prove that the root is unchanged, refuse the non-blocking call. Looking up the root instead
+    // could block the caller's event loop on a stalled disk.
     return proves_same_root(parts, parts.watch->try_catch_up(), *root_) && !is_outdated(parts);
   }
-  // Only a short-lived process has hits without a watcher.
+  // Without a watcher, only a short-lived process has a current view of the log and so can serve hits. Other processes
+  // return here, before the lookup of the root.
   if (!parts.file_system->coordinator().is_current()) return false;
   root_->follow();
   return !is_outdated(parts);

@@ -1,10 +1,17 @@
-// ReopeningFileSystem: forwards each call to the CachedFileSystem of one mount, and replaces that object when
-// necessary.
+// ReopeningFileSystem: forwards each call to the CachedFileSystem of one mount, and replaces that CachedFileSystem when
+// it can no longer be used.
 //
-// In a local directory, a read first waits for the queued inotify events. If another directory has taken the place of
-// the root, the call opens a cache for the new backend identity.
-// A child has none of the threads, connections and locks of its parent's cache. It leaks that cache, and its first call
-// opens a new one, which joins the invalidation log like any other process.
+// Lifetime: CacheManager::wrap() creates one for each mount, and it lives until the mount has been removed and its last
+// call has returned. The objects that it replaces during that time are in ReopenableParts.
+//
+// It replaces them in these cases:
+// - A child of fork() has none of the threads, connections and locks of its parent's cache. The child leaks that cache,
+//   and its first call opens a new cache, which joins the invalidation log like any other process.
+// - Another directory has taken the place of a local root directory. The next call opens a cache for the new backend
+//   identity.
+// - A local directory turns out to have files on a non-local file system. The mount is reopened with its cache off.
+//
+// In a local directory, each read also first waits until the queued inotify events have been processed.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -23,31 +30,35 @@ namespace ragfs {
 class LocalRoot;
 class TreeWatch;
 
-// The parts of a mount that belong to one process.
+// ReopenableParts: the objects of one mount that a ReopeningFileSystem replaces together. They belong to one process
+// and one root directory. They live from the opening or reopening of the mount until the next reopening or the end of
+// the mount, and after that until the calls that still use them have returned.
 struct ReopenableParts {
   std::shared_ptr<CachedFileSystem> file_system;
   std::shared_ptr<TreeWatch> watch;  // nullptr unless the mount caches a watched local directory
   uint64_t root_changes = 0;         // LocalRoot::changes() before these parts were opened
-  bool is_non_local = false;         // ReopeningFileSystem::is_non_local() at that time
+  bool is_non_local = false;         // ReopeningFileSystem::is_non_local() when these parts were opened
 };
 
 class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSystem> {
  public:
-  // `root` belongs to `backend`; nullptr unless that is a localfs.
+  // `root` is the root directory of `backend`, which owns it. It is nullptr unless the backend is a local directory.
+  // `reopen` is called to create new parts.
   ReopeningFileSystem(std::shared_ptr<FileSystem> backend, LocalRoot* root, ReopenableParts parts,
                       std::function<ReopenableParts()> reopen);
 
-  // Blocks if the cache must be opened again. Otherwise it makes no system call.
+  // Returns the current CachedFileSystem. Blocks if the cache must be opened again, and otherwise makes no system call.
   std::shared_ptr<CachedFileSystem> cache();
-  // Whether each read first learns of the changes by other programs.
+  // True if inotify watches the directory, so that each read first learns of the changes by other programs.
   bool is_watched();
   // Whether the directory is known to have files on a non-local file system, which turns the cache off.
   bool is_non_local() const;
-  // Stops serving hits, watching the directory and prefetching. Mutations are still announced.
+  // Stops serving hits, watching the directory and prefetching. Mutations are still appended to the invalidation log.
   void stop_caching(Deadline deadline);
 
  private:
-  friend ForwardingFileSystem;  // its inner() is the backend, which supplies only traits() and proves_content()
+  // The base class's inner() is the backend, which is used only for traits() and proves_content().
+  friend ForwardingFileSystem;
   using Pin = StripedSnapshot<ReopenableParts>::Pin;
 
   auto forward(Operation operation, const Context&, const auto& call) {
@@ -59,7 +70,7 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
     return is_ready(*parts) ? call(*parts->file_system) : decltype(call(*inner_))();
   }
 
-  // Whether the cache may answer the call. The others always reach the backend.
+  // True if the cache may answer this operation. All other operations always reach the backend.
   static constexpr bool may_hit(Operation operation) {
     return operation == Operation::read || operation == Operation::read_dir || operation == Operation::stat ||
            operation == Operation::exists || operation == Operation::read_dirs_below || operation == Operation::tree ||
@@ -78,7 +89,7 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
   const std::function<ReopenableParts()> reopen_;
   Mutex mutex_;  // held while replacing the parts, so that concurrent calls open one cache
   StripedSnapshot<ReopenableParts> parts_;
-  std::atomic<bool> is_inherited_{false};  // in a child before its first call; the parts are then empty
+  std::atomic<bool> is_inherited_{false};  // true in a child of fork() until its first call; parts_ is then empty
   const ForkGuard fork_guard_;
 };
 

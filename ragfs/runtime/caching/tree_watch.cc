@@ -10,7 +10,8 @@
 namespace ragfs {
 namespace {
 
-// The backend keeps its directory open, so the device and the inode identify it.
+// Returns options that make the watcher accept only the backend's own directory as its root. Comparing the device and
+// the inode number is enough: the backend keeps its directory open, so no other directory can get that number.
 WatchOptions watch_only(const std::string& identity) {
   return {.is_root = [expected = identity_without_birth_time(identity)](int fd) {
     const Result<std::string> found = local_identity(PosixFiles::system(), fd, "");
@@ -35,7 +36,8 @@ TreeWatch::TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<Ca
       directory_(backend->services().local_root->path()),
       watcher_(directory_, handlers(), watch_only(backend->traits().identity)),
       fork_guard_([this] { watcher_.abandon_in_child(); }) {
-  root_->require_revalidation(PathView());  // files may have changed before the first watch was added
+  // Revalidate all entries once, because files may have changed before the first inotify watch was added.
+  root_->require_revalidation(PathView());
 }
 
 WatchHandlers TreeWatch::handlers() {
@@ -43,7 +45,7 @@ WatchHandlers TreeWatch::handlers() {
   return {.on_change =
               [this](PathView path, WatchHandlers::Change change) {
                 if (change == directory_attributes) {
-                  root_->require_revalidation(path);  // need not wait for an open intent
+                  root_->require_revalidation(path);  // unlike on_outside_change(), never waits for an open intent
                   return true;
                 }
                 if (!root_->on_outside_change(path, change == directory, change == renamed_into_place)) return false;

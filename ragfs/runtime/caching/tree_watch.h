@@ -1,7 +1,7 @@
 // TreeWatch: tells the cache about the changes that other programs make in a local directory tree.
 //
-// All cached mounts of the tree in one ProcessCache share it. While it cannot watch every directory, each hit is
-// revalidated. A child of fork() must neither use nor destroy it.
+// All cached mounts of the tree in one ProcessCache share one TreeWatch. While it cannot watch every directory, each
+// hit is revalidated. A child of fork() must neither use nor destroy its parent's TreeWatch.
 // Thread-safety: all methods may be called from any thread. The handlers run on the watcher's thread.
 #pragma once
 

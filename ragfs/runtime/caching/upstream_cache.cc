@@ -25,11 +25,13 @@ constexpr int64_t kUpstreamTimeoutMs = 2'000;
 constexpr int64_t kUpstreamMutationTimeoutMs = 500;
 constexpr int64_t kUpstreamFailingTimeoutMs = 20;  // upstream's own default
 constexpr int64_t kUpstreamRetryMs = 200;
-// Upstream reads a file first and the generation afterwards, so it can store old content under our new generation.
-// A second invalidation, this long after the last mutation, removes such an entry.
+// Upstream reads a file first and the generation afterwards. If our mutation happens between these two reads, upstream
+// stores the previous content under our new generation. A second invalidation, this long after the last mutation, makes
+// such an entry invalid.
 constexpr int64_t kUpstreamRepeatMs = 1'000;
 
-// Deleting the key is not enough: a running upstream restores the value that it last saw.
+// An invalidation sets a random generation. Deleting the key would not be enough, because a running upstream restores
+// the value that it last saw.
 std::string random_generation() {
   const auto bytes = std::bit_cast<std::array<char, sizeof(uint64_t)>>(random_u64());
   return {bytes.begin(), bytes.end()};
@@ -38,10 +40,12 @@ std::string random_generation() {
 Result<void> set_redis_generation([[maybe_unused]] redis::RedisClient& client, [[maybe_unused]] const std::string& key,
                                   [[maybe_unused]] Deadline deadline) {
   if constexpr (feature::kRedis.built) {
-    // No value is sent twice, because that could restore it after another mutation has replaced it.
+    // Never resend a value; each attempt uses a new one. A resent value could arrive after another mutation has
+    // replaced it, and would make the entries of that generation valid again.
     Result<void> set = drop_value(client.call({"SET", key, random_generation()}, redis::Repeat::no, deadline));
     if (set || deadline.expired()) return set;
-    // Unlike a plain SET, a script that starts with a delete also works when the server has reached `maxmemory`.
+    // Try again with a script. Unlike a plain SET, a script that starts with a delete also works when the server has
+    // reached `maxmemory`.
     const redis::RedisScript replace("redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])");
     if (client.run(replace, std::array{key}, std::array{random_generation()}, redis::Repeat::no, deadline)) return {};
     return set;
@@ -54,7 +58,8 @@ class UpstreamInvalidatingFileSystem final : public ForwardingFileSystem<Upstrea
   UpstreamInvalidatingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<UpstreamCache> upstream)
       : ForwardingFileSystem(std::move(inner)), upstream_(std::move(upstream)) {}
 
-  // OpenViking calls this for existing directories all the time.
+  // Skips the invalidation if the directory already exists, because OpenViking calls mkdir() for existing directories
+  // very often.
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
     FlaggedResult<void> made = inner_->mkdir(ctx, path, mode, hints);
     if (made || made.error().code != ErrorCode::already_exists) upstream_->invalidate_after_mutation();
@@ -112,7 +117,7 @@ Result<void> UpstreamCache::set_generation(Deadline deadline) {
   if (redis_ != nullptr) return set_redis_generation(*redis_, key_, deadline);
   const std::shared_ptr<dynamic::ProviderLibrary> opened = library();
   if (opened == nullptr) return fail(ErrorCode::unavailable, provider_.dynamic.library + " has not been opened");
-  if (!opened->supports_values()) return {};  // upstream cannot cache in it
+  if (!opened->supports_values()) return {};  // Upstream cannot cache anything in such a provider.
   return opened->set(key_, random_generation(), deadline);
 }
 
@@ -140,7 +145,8 @@ Result<void> UpstreamCache::invalidate() {
 
 Result<void> UpstreamCache::invalidate_within(int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  const InterruptScope limit([deadline] { return deadline.expired(); });  // for open_library()
+  // This scope limits the time that open_library() may take.
+  const InterruptScope limit([deadline] { return deadline.expired(); });
   Result<void> done = open_library();
   if (done) done = set_generation(deadline);
   record_result(done);
@@ -151,7 +157,8 @@ void UpstreamCache::invalidate_after_mutation() {
   if (state() == State::healthy) {
     (void)invalidate_within(kUpstreamMutationTimeoutMs);
   } else {
-    (void)set_generation(Deadline::in_ms(kUpstreamFailingTimeoutMs));  // the repetition covers a failure
+    // Ignore a failure, because the invalidation is repeated in the background.
+    (void)set_generation(Deadline::in_ms(kUpstreamFailingTimeoutMs));
   }
   const Deadline repeat_at = Deadline::in_ms(kUpstreamRepeatMs);
   {

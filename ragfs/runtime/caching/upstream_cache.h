@@ -1,9 +1,11 @@
 // UpstreamCache: invalidates the entries that OpenViking's own module ("upstream") keeps in its cache provider.
 //
-// Upstream may run beside this process, or after it. It does not read the invalidation log, and OpenViking writes back
-// what it has read, so a stale entry would undo our mutations. Upstream serves an entry only while one key, the
-// generation of the root directory, has the value that the entry was stored with. Each mutation sets a random value.
-// So does each new lock file, because upstream would otherwise lock a tree that contains one of our locks.
+// Upstream may run at the same time as this process, or later. It does not read the invalidation log, so our mutations
+// would leave stale entries in its cache. OpenViking writes back what it has read, so a stale entry could even undo a
+// mutation.
+// Upstream serves an entry only while one key, the "generation" of the root directory, still has the value that it had
+// when the entry was stored. Each of our mutations therefore sets that key to a random value. The creation of a lock
+// file does so too, because upstream could otherwise miss our lock and lock a tree that contains it.
 // Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
@@ -28,13 +30,15 @@ namespace ragfs {
 
 class UpstreamCache {
  public:
-  // `provider` is OpenViking's, `redis` or `dynamic`, with its `service_name` as the namespace. Does not connect yet.
-  // Errors: config.
+  // `provider` holds the settings of OpenViking's cache provider, which is `redis` or `dynamic`. Its namespace must be
+  // OpenViking's `service_name`. This function does not connect yet. Errors: config.
   static Result<std::shared_ptr<UpstreamCache>> create(const CacheConfig& provider, std::shared_ptr<Log> log);
 
-  // Invalidates all entries. Errors: those of the provider. They are logged, and retried in the background.
+  // Invalidates all entries of upstream's cache. Errors: those of the provider. After an error, the failure is logged
+  // and the invalidation is retried in the background.
   Result<void> invalidate();
-  // Like invalidate(), but waits only briefly, and repeats it in the background a second after the last call.
+  // Like invalidate(), but waits only briefly for the provider. One second after the last call, the invalidation is
+  // repeated in the background.
   void invalidate_after_mutation();
   // Call before the process exits. Does the pending background work now, and logs an error if that fails.
   void finish();
@@ -42,8 +46,8 @@ class UpstreamCache {
  private:
   enum class State : uint8_t {
     healthy,
-    failing,   // mutations hardly wait for the provider
-    reported,  // the same, and finish() has logged it
+    failing,   // the last invalidation failed, so mutations wait only very briefly for the provider
+    reported,  // like `failing`, and finish() has logged the failure
   };
 
   UpstreamCache(CacheConfig provider, std::shared_ptr<redis::RedisClient> redis, std::shared_ptr<Log> log);
@@ -52,24 +56,27 @@ class UpstreamCache {
   // Does nothing for Redis, or if the library is open.
   Result<void> open_library();
   Result<void> set_generation(Deadline deadline);
-  // Sets the generation and the state. Ignores the caller's interrupts.
+  // Sets a new generation within `timeout_ms`, and updates state_ with the result. Ignores interrupts of the calling
+  // thread.
   Result<void> invalidate_within(int64_t timeout_ms);
   void record_result(const Result<void>& result);
   Deadline run_in_background();
 
   const CacheConfig provider_;
   const std::string key_;
-  const std::shared_ptr<redis::RedisClient> redis_;  // nullptr for a library
+  const std::shared_ptr<redis::RedisClient> redis_;  // nullptr if the provider is a dynamic library
   const std::shared_ptr<Log> log_;
   mutable Mutex mutex_;
   std::shared_ptr<dynamic::ProviderLibrary> library_ RAGFS_GUARDED_BY(mutex_);
   State state_ RAGFS_GUARDED_BY(mutex_) = State::healthy;
-  Deadline repeat_at_ RAGFS_GUARDED_BY(mutex_);  // never() once the last mutation's invalidation has been repeated
+  // When the background task repeats the last mutation's invalidation. It is never() if no repetition is pending.
+  Deadline repeat_at_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_;
   PeriodicTask task_{"ragfs-upstream", [this] { return run_in_background(); }};
 };
 
-// Returns `files` with a layer that invalidates `upstream` before a mutation returns, even a failed one.
+// Returns a file system that forwards to `files`, and invalidates `upstream` before each mutation returns, even if the
+// mutation has failed.
 std::shared_ptr<FileSystem> with_upstream_invalidation(std::shared_ptr<FileSystem> files,
                                                        std::shared_ptr<UpstreamCache> upstream);
 
