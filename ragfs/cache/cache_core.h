@@ -1,7 +1,7 @@
 // CacheCore: creates and owns the parts of the cache that all cached mounts of one ProcessCache share.
 //
-// Lifetime: the ProcessCache creates it when it opens, and destroys it in its destructor. Each CachedFileSystem holds a
-// shared pointer to the CacheCore, so the CacheCore outlives its mounts.
+// Lifetime: the ProcessCache creates it when it opens, and destroys it in its destructor. Each CachedFileSystem keeps
+// that ProcessCache alive (ProcessCache::share_core()), so the CacheCore outlives its mounts.
 //
 // These are the main parts. Each part uses only parts that are declared before it.
 // - BackendRegistry holds the state of each backend identity, including the Coordinator of its invalidation log.

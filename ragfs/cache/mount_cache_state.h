@@ -42,7 +42,7 @@ struct MountCacheConfig {
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
   // served first and revalidated afterwards; see AgePolicy.
   bool exclusive = false;
-  bool is_long_running = true;        // false in a process that runs one command and so starts with an empty cache
+  bool is_long_running = true;        // false in a process that runs one command, whose memory cache is empty
   bool cached_grep = false;           // grep reads files through the cache and fills it
   bool cached_encrypted_grep = true;  // like `cached_grep`, for a grep that decrypts the files
   // True if mkdir() in an object store writes a marker key for the directory. Otherwise mkdir() may store nothing.

@@ -24,7 +24,7 @@ struct CachePolicyConfig {
   std::vector<std::string> bypass_prefixes;                // these subtrees are never cached
   std::vector<std::string> bypass_globs;                   // matched against the absolute path
   std::vector<std::string> permission_dependent_prefixes;  // subtrees with per-caller results; never cached
-  std::vector<std::string> negative_only_prefixes;         // subtrees in which only "not found" is cached
+  std::vector<std::string> negative_only_prefixes;         // here only "not found" is cached, for any file name
   std::vector<std::string> no_prefetch_prefixes;
   std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // evicted last
   std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // "not found" is cached for these

@@ -129,7 +129,8 @@ Result<void> Instance::open_cache(const Config& config, std::vector<std::string>
   RAGFS_ASSIGN_OR_RETURN(auto opened, CacheManager::open(config, warnings, log_));
   CacheManager* expected = nullptr;
   if (!cache_.compare_exchange_strong(expected, opened.get())) {
-    // Another thread has opened the layer first and reports its warnings. Discard this layer and the duplicates.
+    // Another thread has installed its CacheManager first, and reports the warnings. Discard our CacheManager and our
+    // copies of those warnings.
     warnings.clear();
     return {};
   }

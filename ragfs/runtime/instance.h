@@ -106,8 +106,8 @@ class Instance {
   Result<void> open_upstream_cache(const CacheConfig& provider);
   // Errors: see ragfs::open_backend().
   Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount) const;
-  // Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
-  // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheManager::open().
+  // Creates the CacheManager that all mounts share, with caching enabled if `first` asks for it. Does nothing if the
+  // CacheManager already exists or if `first` is a control backend. Errors: see CacheManager::open().
   Result<void> start_cache(const OpenedMount& first, std::vector<std::string>& warnings);
   // Prepares the mount for the path locks, and calls CacheManager::wrap(). Errors: config.
   Result<void> add_cache(OpenedMount& mount, std::vector<std::string>& warnings);
@@ -117,8 +117,8 @@ class Instance {
 
   // --- The cache ---
 
-  // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because others may cache
-  // the same backend: mutations must still be announced.
+  // Returns nullptr until the CacheManager has been created. It is created even if caching is disabled, because other
+  // instances or processes may cache the same backend, so mutations must still reach the invalidation log.
   CacheManager* cache() const { return cache_.load(); }
   // False if the cache is disabled, not yet opened, or closed. CacheManager::set_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }

@@ -49,10 +49,10 @@ class AgePolicy {
   bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
 
  private:
-  // While the mount is suspended, an entry is revalidated in the background from half of the usual age on. The reason
-  // is that each reported outside change makes all processes revalidate their entries at the same time. Without the
-  // early revalidation, these entries would all stay recent equally long, and no process would find the next change
-  // before then.
+  // While the mount is suspended, serving an entry that is older than half of `revalidate_ns` also queues a background
+  // revalidation. The reason is that each reported outside change makes all processes revalidate their entries at the
+  // same time. Without the early revalidation, these entries would all stay recent equally long, and no process would
+  // find the next change before then.
   bool needs_early_check(int64_t time_ns) const {
     return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
   }

@@ -28,7 +28,8 @@ struct InvalidationConfig {
   size_t max_pending = 65'536;  // deletes that wait for a retry; further ones are dropped
   int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
   int64_t retry_max_ms = 5'000;
-  // The minimum time between sweeps. With 0, a sweep starts only when `sweep_records` is reached.
+  // If removed directories are queued, a sweep starts this long after the start of the previous sweep. With 0, a sweep
+  // starts only when `sweep_records` is reached.
   int64_t sweep_interval_ms = 30'000;
   size_t sweep_records = 4'096;  // a sweep starts at once when this many removed directories are queued
 };

@@ -66,8 +66,8 @@ class Flight {
   Flight(const FlightKey& key, Stamp stamp, int64_t began_ns) : key_(key), stamp_(stamp), began_ns_(began_ns) {}
 
   // Sets the result and wakes the followers. Only the leader calls it, and all calls after the first are ignored.
-  // `aliased` means that the file also has other paths, through links, so the log may not show its mutations under this
-  // path. FillCoordinator then decides for each follower whether that follower may use the result.
+  // `aliased` means that the file also has other paths, for example through links, so the log may not show its
+  // mutations under this path. FillCoordinator then decides for each follower whether that follower may use the result.
   void publish(const Result<T>& result, bool aliased) {
     if (done_.is_set()) return;
     result_.emplace(result);

@@ -115,6 +115,7 @@ class AncestorListings {
   // - `id` holds the History of the path.
   // - `~id` holds the number of misses that must occur in the directory before it is fetched again.
   // - `mix64(~id)` holds the maximum number of entries for the directory's next fetch.
+  // - `mix64(id + 1)` is nonzero if a recheck of the directory has failed since its last fetch.
   PathHints& hints_;
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;

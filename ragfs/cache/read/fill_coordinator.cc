@@ -118,7 +118,9 @@ struct FillCoordinator::FlightTicket {
   DirectRead direct_read;
   std::optional<Result<T>> result;  // if set, the caller returns this result and does not read the backend
   int64_t began_ns = 0;
-  bool aliased = false;  // for a listing: it cannot be cached because of links; set after the read
+  // Set after a listing has been read. True if the listing must not be cached, because the backend has flagged it as
+  // aliased or because one of its entries is not FileInfo::is_cacheable().
+  bool aliased = false;
   FillKind fill_kind = FillKind::ordinary;
 };
 

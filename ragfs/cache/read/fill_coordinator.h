@@ -65,8 +65,8 @@ class FillCoordinator {
   Result<SharedListing> read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target);
   // Like read_dir(), for a caller that wants to find the path `descendant` in the listing. It joins a flight only
   // within the age limit of `descendant` (MountCacheState::max_flight_age_ns()).
-  // Errors: those of read_dir(); not_supported if the listing cannot be cached because of links; too_large if it has
-  // more than `max_entries` entries.
+  // Errors: those of read_dir(); not_supported if the listing is aliased or has an entry that is not
+  // FileInfo::is_cacheable(); too_large if it has more than `max_entries` entries.
   Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                       PathView descendant, size_t max_entries);
   // See listing_recheck.h. If this returns a listing, the caller need not call read_dir().
@@ -85,8 +85,8 @@ class FillCoordinator {
   Result<FileContent> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
                                            const std::function<Result<FileContent>()>& read_backend);
   // Completes the revalidation of the cached file `entry`. The caller's backend read began at `fill`, and found the
-  // version with `version_hash` (0 = it found no version). Returns true if this confirms the entry. Later lookups then
-  // use the stamp and the time of `fill` for the entry.
+  // version with `version_hash` (0 = it found no version). Returns true if this confirms the entry. If `fill` has a
+  // stamp, later lookups then use that stamp and the time of `fill` for the entry.
   bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill);
 

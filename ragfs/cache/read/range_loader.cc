@@ -40,8 +40,9 @@ std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const Ca
     if (!may_be_small) return std::nullopt;
     return ReadRange{.size = extent.end >= kMaxBytes ? 0 : extent.end};
   }
-  // Request the whole file instead of a range, so that the read can join a running prefetch of the file. This also
-  // saves a request if the file is empty, because S3 rejects a range request for an empty object.
+  // Request the whole file instead of a range if a listing shows that it is small, or if it may be small and the caller
+  // wants all of it. The read can then join a running prefetch of the file. This also saves a request if the file is
+  // empty, because S3 rejects a range request for an empty object.
   if (may_be_small && (is_listed || range.is_whole())) return ReadRange();
   extent = extent.aligned(blocks.block_bytes);
   const uint64_t max_bytes = std::max(blocks.first_request_bytes(), policy.max_bytes);
@@ -83,8 +84,8 @@ Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePat
     return std::unexpected(std::move(rest.error()));
   }
 
-  // This file is not cached in blocks, so it can be cached only if it is small and cacheable. Otherwise remember that
-  // its later range reads should not be extended.
+  // This file is not cached in blocks, so it can be cached only as a whole. If it is too large for that or is not
+  // cacheable, remember that its later range reads should not be extended.
   const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
   if (content.meta.size > small_bytes || !content.is_cacheable()) hints_.set(unfillable_hint(target), 1);
 

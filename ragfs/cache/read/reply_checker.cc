@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-// If more children of a directory have changed, the directory is reported as changed instead of each child.
+// If more than this many children of a directory have changed, the directory is reported instead of each child.
 constexpr size_t kMaxChangedChildren = 100;
 
 Reach reach_of(const Context& ctx) { return ctx.bypass.cache ? Reach::provider : Reach::memory; }
@@ -301,8 +301,8 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
     child.make_current_like(target);
     const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
     if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
-    // Revalidate the first file that differs, because a listing cannot prove an outside change of a file. One proof
-    // makes all processes revalidate their entries, so the other files are only added to the mark.
+    // In an exclusive mount, revalidate the first file that differs, because a listing cannot prove an outside change
+    // of a file. One proof makes all processes revalidate their entries, so the other files are only added to the mark.
     if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry) == Revalidation::renewed) continue;
     stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
   }

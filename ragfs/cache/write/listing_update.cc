@@ -195,7 +195,7 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // If a cached listing showed that the path was absent, give the new empty listing the age of that listing. The
-  // backend has then received CreationHints::is_absent, and has not itself looked for keys below the path.
+  // backend may have received CreationHints::is_absent, in which case it has not itself looked for keys below the path.
   store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
                         {});
 }

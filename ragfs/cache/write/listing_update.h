@@ -5,9 +5,9 @@
 // another mutation has changed in the meantime. A listing keeps its age, so the update does not delay the detection of
 // outside changes.
 //
-// A listing is not updated if it is older than a mark of another process, with which that process has declared that it
-// distrusts older entries. That process may later take over this process's cache directory, and would then trust the
-// listing because of its new stamp.
+// A listing is not updated if it is older than another process's mark in the log, because that process may have to
+// revalidate entries from before its mark. If that process later took over this process's cache directory, the new
+// stamp would make it serve the listing without a revalidation.
 // Only listings in this process's memory are updated, because the lookups must not block. Removals do not update
 // listings, because they may also remove ancestors, or make a key visible that the removed one has hidden.
 //

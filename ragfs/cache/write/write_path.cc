@@ -65,8 +65,8 @@ struct BackendOutcome {
   bool aliased = false;
   bool may_apply_late = false;
 
-  // False if the path was reached through a link, because such files are never cached. Also false if the backend may
-  // still apply the call, because the state of the path is then uncertain.
+  // False if other paths reach the same object (ResultFlags::aliased), because such results are never cached. Also
+  // false if the backend may still apply the call, because the state of the path is then uncertain.
   bool is_cacheable() const { return !aliased && !may_apply_late; }
 };
 
@@ -216,8 +216,8 @@ class WritePath::Write {
 
   void commit_changes(std::span<const Change> changes, const BackendOutcome& outcome) {
     for (const Change& change : changes) {
-      // The path was reached through a link, so the change is also visible under another path. The intent did not cover
-      // that path, so add its directory to the commit.
+      // An aliased change, such as a write through a symlink, is also visible under another path. The intent did not
+      // cover that path, so add its directory to the commit.
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.prefetcher_ != nullptr) writes_.prefetcher_->on_change(change.path);
     }
@@ -227,10 +227,10 @@ class WritePath::Write {
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  // In an exclusive mount, the wait for late requests is normally deferred until the unmount. If the mount has already
-  // been removed, this mutation waits itself. unmount() first sets is_unmounted() and then reads the end of the
-  // deferred wait, whereas a mutation first extends that wait and then reads is_unmounted(). At least one of the two
-  // therefore waits.
+  // In an exclusive mount, the wait for late requests is normally deferred until the unmount or the exit. If the mount
+  // has already been removed, this mutation waits itself. unmount() first sets is_unmounted() and then reads the end of
+  // the deferred wait, whereas a mutation first extends that wait and then reads is_unmounted(). At least one of the
+  // two therefore waits.
   Result<void> wait_for_late_requests() {
     if (writes_.mount_.is_unmounted())
       mutation_.extend_wait(writes_.mount_.identity()->coordinator->deferred_wait_end());
@@ -545,7 +545,8 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 Path WritePath::real_directory(const Context& ctx, PathView path) const {
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
   // For /link/file, the change is in the directory that /link points to. The change may be anywhere in two cases: the
-  // last component is a symlink, or the parent path contains no symlink, so that the file must be a hard link.
+  // last component is a symlink, or the parent path contains no symlink, so that the alias has another cause, such as a
+  // hard link or a bind mount.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
   return known ? *parent : Path();
 }

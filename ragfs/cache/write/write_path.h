@@ -83,8 +83,8 @@ class WritePath {
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
-  // Call this if the backend has reported `path` as aliased, that is, reached through a symlink or hard link. Returns
-  // the directory of this mount that contains the real location of the change, which the plan did not cover.
+  // Call this if the backend has reported `path` as aliased (ResultFlags::aliased), for example because of a symlink.
+  // Returns the directory of this mount that contains the real location of the change, which the plan did not cover.
   Path real_directory(const Context& ctx, PathView path) const;
   // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;

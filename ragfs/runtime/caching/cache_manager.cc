@@ -176,7 +176,8 @@ ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
   if (root != nullptr && !root->is_local()) plan.config.cacheable = false;
   const auto claim = process()->claim_identity(plan.tree.backend);
   auto source = make_log_source({plan.tree.config, claim.value_or(plan.tree.backend)}, config_, log_);
-  // While the mount was being reopened in a child of fork(), the child has mounted another copy of the same database.
+  // The error `config` means that this child of fork() has mounted another copy of the same database before it reopened
+  // this inherited mount.
   // Give this mount a separate identity without a log, so that the two copies share no entries.
   if (!claim && claim.error().code == ErrorCode::config) {
     plan.config.identity = "refused:" + plan.tree.backend->traits().identity;

@@ -77,7 +77,8 @@ class CacheManager {
   void set_on(bool on);
 
   // The next two methods are called when a caller has acquired a lock set (path locks that it holds across calls), so
-  // that it sees the changes of the previous holder. They take absolute paths in the mount table.
+  // that the caller also sees changes that a program without the invalidation log has made to the locked files. They
+  // take absolute paths in the mount table.
   // Makes this process revalidate its entries at and below `path` once, unless a watcher reports their changes.
   void require_revalidation_unless_watched(PathView path);
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.

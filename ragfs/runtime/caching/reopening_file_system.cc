@@ -64,9 +64,9 @@ void ReopeningFileSystem::reopen_if_outdated() {
 void ReopeningFileSystem::prepare(Operation operation) {
   if (root_ != nullptr) {
     const Pin parts = parts_.pin();
-    // If this process has just created a directory, process its inotify event before the write. That event invalidates
-    // the directory's whole subtree. If it came after the write, it would invalidate the written file's entry too, and
-    // the next read would miss.
+    // If this process has just created or moved a directory, handle its inotify event before the write. That event
+    // invalidates the directory's whole subtree. If it came after the write, it would invalidate the written file's
+    // entry too, and the next read would miss.
     if (operation == Operation::write && root_->take_new_directory()) (void)catch_up(*parts);
     const WatchProgress progress = may_hit(operation) ? catch_up(*parts) : WatchProgress::unwatched;
     if (progress == WatchProgress::behind) parts->file_system->require_revalidation(PathView());
