@@ -9,25 +9,29 @@
 namespace ragfs {
 
 struct BlockConfig {
-  // A random read transfers one block, and a remote provider must deliver it within its short timeout.
+  // Blocks are small, because a random read transfers a whole block, and because a remote provider must deliver a block
+  // within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
-  // A batch of blocks has one timeout. Each block needs this much of it, while other workers use the network too.
+  // One timeout covers a whole batch of blocks from a provider. A batch gets one block for each kTimeoutPerBlockMs of
+  // that timeout, which allows for other workers that use the network at the same time.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
-  static constexpr int64_t kMaxBlocksPerGet = 4;  // the rest of a long timeout is a reserve for a busy machine
+  // A batch never has more blocks than this, so that a long timeout leaves spare time for a busy machine.
+  static constexpr int64_t kMaxBlocksPerGet = 4;
 
-  uint64_t block_bytes = 0;              // a power of two; 0 = the mount uses no blocks
-  bool is_short_lived = false;           // a single command, which gains nothing from blocks in its own memory
+  uint64_t block_bytes = 0;     // a power of two; 0 = the mount uses no blocks
+  bool is_short_lived = false;  // true in a single command, which gains nothing from keeping blocks in its own memory
   uint64_t provider_bytes = UINT64_MAX;  // ProviderCapabilities::assumed_capacity_bytes
-  uint64_t blocks_per_get = 1;           // for a provider with the capability `batch_get`
+  uint64_t blocks_per_get = 1;           // the blocks per request to a provider with the capability `batch_get`
 
   bool enabled() const { return block_bytes != 0; }
-  // The comments give the sizes for kDefaultBlockBytes.
+  // The sizes in the following comments are those for kDefaultBlockBytes.
   uint64_t small_file_bytes() const { return 4 * block_bytes; }      // 1 MiB: only larger files have blocks
-  uint64_t segment_bytes() const { return 16 * block_bytes; }        // 4 MiB: one of several parallel requests
-  uint64_t first_request_bytes() const { return 32 * block_bytes; }  // 8 MiB: while the version is unknown
-  uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: in front of one reader
-  uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: in front of all readers
-  // 256 MiB: a sequential reader stores no more in a remote provider, whose eviction may not resist scans.
+  uint64_t segment_bytes() const { return 16 * block_bytes; }        // 4 MiB: the size of each parallel backend request
+  uint64_t first_request_bytes() const { return 32 * block_bytes; }  // 8 MiB: the first request, if no version is known
+  uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: the read-ahead of one reader
+  uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: the read-ahead of all readers together
+  // At most 256 MiB: a sequential reader stores only this many bytes of a file in a remote provider. Such a provider
+  // has its own eviction policy, under which one long read might evict all other entries.
   uint64_t sequential_cutoff_bytes() const { return std::min(1024 * block_bytes, provider_bytes / 4); }
 };
 

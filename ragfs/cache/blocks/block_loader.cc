@@ -21,9 +21,11 @@ struct BlockLoader::ExtentLoad {
   std::atomic<bool> is_started{false};
   Deadline expiry;  // guarded by mutex_
   OneShotEvent done;
-  // These two are constant once `done` is set.
+  // The next two members do not change after `done` has been set.
   Result<LoadedBlocks> result;
-  bool was_abandoned = false;  // the error concerns only the thread that ran the load
+  // True if the load has failed only because the thread that ran it timed out or was cancelled. Other readers then try
+  // again instead of returning that error.
+  bool was_abandoned = false;
 };
 
 BlockLoader::BlockLoader(MountCacheState& mount)
@@ -87,7 +89,7 @@ void BlockLoader::load_ahead(const FileBlocks& file, Extent extent, uint64_t str
       load = add(file, extent, stream_begin);
       load->is_ahead = true;
       buffered_bytes += load->extent.size();
-      (void)workers_.wake();  // without a thread, the reader runs the load
+      (void)workers_.wake();  // if no worker can be started, the reader runs the load itself
       (void)expiry_.wake_at(Deadline::in_ms(kUnusedMs / 10));
     }
     if (load != nullptr) load->expiry = Deadline::in_ms(kUnusedMs);
@@ -103,7 +105,8 @@ Result<LoadedBlocks> BlockLoader::next(const Context& ctx, const FileBlocks& fil
     return find(file, blocks.begin) != nullptr;
   }();
   if (!has_load && file.is_in_memory(blocks.begin)) {
-    // A sequential reader uses a block once, however small its reads are. A stream would otherwise look like hot data.
+    // Count a block as used only at the reader's first access to it. Otherwise many small sequential reads within one
+    // block would make it look frequently used, and protect it from eviction.
     const bool is_use = wanted.begin == blocks.begin || wanted.begin == stream_begin;
     GetResult block = file.get(blocks.begin, is_use, ctx.deadline);
     if (block && *block) return LoadedBlocks{.blocks = {**std::move(block)}};

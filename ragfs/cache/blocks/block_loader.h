@@ -1,12 +1,13 @@
-// BlockLoader: loads blocks that are not in memory, for the readers of one mount and in front of them.
+// BlockLoader: loads the blocks of large files that are not in memory, for the readers of one mount. It loads both the
+// blocks that a reader needs now, and those that a sequential reader will need next (read-ahead).
 //
-// A *load* covers adjacent blocks of one version. It takes them from the provider if it can, and fetches the others
-// with one backend request. Readers of the same blocks share a load (single-flight). A reader runs a load itself unless
-// a worker has started it, so it never waits for queued work.
+// A *load* covers adjacent blocks of one version of a file. It takes them from the provider if it can, and fetches the
+// missing ones with one backend request. Readers of the same blocks share one load (single-flight). If no worker has
+// started a load yet, the reader runs it on its own thread, so a reader never waits for queued work.
 //
-// A load that was started ahead keeps its data until a reader has passed its end, or for kUnusedMs. Streaming is
-// therefore as fast with a small or failed cache as with a working one.
-// Bounds: BlockConfig::max_buffered_bytes(), plus one load for each calling thread.
+// A read-ahead load keeps its data until a reader has read to its end, or until it has been unused for kUnusedMs. The
+// reader takes the data from the load, so streaming is as fast with a small or failed cache as with a working one.
+// Bounds: the loads hold BlockConfig::max_buffered_bytes(), plus one load for each calling thread.
 // Thread-safety: all methods may be called from any thread. No lock is held while a load runs.
 #pragma once
 
@@ -23,7 +24,7 @@ namespace ragfs {
 struct LoadedBlocks {
   std::vector<Bytes> blocks;
   bool used_backend = false;
-  int64_t requested_at_ns = 0;  // the monotonic time of that backend request
+  int64_t requested_at_ns = 0;  // the monotonic time of the backend request, if `used_backend` is true
 };
 
 class BlockLoader {
@@ -31,18 +32,21 @@ class BlockLoader {
   explicit BlockLoader(MountCacheState& mount);
   ~BlockLoader() { stop(); }
 
-  // Discards the loads of this version that a mutation has invalidated. A read calls it first.
+  // Discards the loads of this version of the file whose data a mutation has invalidated. Every read must call it
+  // before it uses any load.
   void discard_invalid(const FileBlocks& file);
-  // Starts to load the blocks of `extent`, as far as the bound allows.
+  // Starts to load the blocks of `extent` in the background, as far as BlockConfig::max_buffered_bytes() allows.
   // `stream_begin` is the offset at which the reader began to read sequentially.
   void load_ahead(const FileBlocks& file, Extent extent, uint64_t stream_begin);
   // Returns one or more blocks, starting with the one that contains `wanted.begin`.
-  // Errors: stale_handle (the backend has another version), timeout, the backend's.
+  // Errors: stale_handle (the backend has another version), timeout, and the errors of the backend.
   Result<LoadedBlocks> next(const Context& ctx, const FileBlocks& file, Extent wanted, uint64_t stream_begin);
 
-  // If the storage sends the whole file for each range, a read makes one request, and nothing is loaded ahead.
+  // Call it if the backend ignores ranges, and sends the whole file for every request. From then on, a read is not
+  // split into several requests, and nothing is loaded ahead.
   void set_ranges_ignored() { ranges_ignored_ = true; }
-  // Interrupts the workers and starts no others. Reads still work. Does not wait.
+  // Interrupts the workers and starts no new ones, but does not wait for them. Reads still work afterwards, because
+  // readers run their loads themselves.
   void stop() { stop_.request(); }
 
  private:
@@ -50,10 +54,11 @@ class BlockLoader {
   struct ExtentLoad;
 
   std::shared_ptr<ExtentLoad> find(const FileBlocks& file, uint64_t offset) const RAGFS_REQUIRES(mutex_);
-  // Adds a load from `extent.begin` up to the end of the extent or segment, or to the next load.
+  // Adds a load that starts at `extent.begin`. It ends at the earliest of: the end of `extent`, the end of the segment
+  // (BlockConfig::segment_bytes()), and the start of the next existing load.
   std::shared_ptr<ExtentLoad> add(const FileBlocks& file, Extent extent, uint64_t stream_begin) RAGFS_REQUIRES(mutex_);
   void remove(const std::shared_ptr<ExtentLoad>& load);
-  // Returns the finished load that contains `extent.begin`. Errors: timeout.
+  // Finds or adds the load that contains `extent.begin`, runs it or waits for it, and returns it. Errors: timeout.
   Result<std::shared_ptr<ExtentLoad>> join(const Context& ctx, const FileBlocks& file, Extent extent,
                                            uint64_t stream_begin);
   void run(const Context& ctx, const std::shared_ptr<ExtentLoad>& load);

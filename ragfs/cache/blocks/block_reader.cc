@@ -11,8 +11,8 @@
 namespace ragfs {
 namespace {
 
-// Collects the pieces of a range. It copies them only if the caller needs one buffer, or if a few bytes would keep a
-// whole block alive.
+// Collects the pieces of a range, normally without copying them. It copies them into one buffer if the caller cannot
+// accept several pieces. It also copies a small range, because sharing a few bytes would keep a whole block in memory.
 class RangeBuilder {
  public:
   RangeBuilder(uint64_t size, bool may_split) : size_(size), may_split_(may_split) {}
@@ -56,7 +56,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
 
   const uint64_t stream_begin = track(file.key_hash(), rest);
   const uint64_t streamed_bytes = rest.begin - stream_begin;
-  // Data that is read ahead is of no use if the next read will discard it, as during a mutation.
+  // Do not read ahead if the next read would discard the data anyway, as it does while a mutation of the file is
+  // running. accepts_data_of(file) is false in that case.
   const bool reads_ahead = streamed_bytes > config.block_bytes / 4 && file.accepts_data_of(file) &&
                            mount_.policy().cache_policy(target.path, CacheOp::read, ctx).may_prefetch;
   const auto segment_end = [&](uint64_t offset) { return Extent{0, offset}.aligned(config.segment_bytes()).end; };
@@ -81,7 +82,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
     for (const Bytes& block : loaded->blocks) append(block.slice(rest.begin % file.block_bytes()));
     if (loaded->used_backend) {
       waited = true;
-      if (loaded->requested_at_ns >= start_ns) is_confirmed = true;  // otherwise it was loaded ahead
+      // Only a request that was sent during this read confirms the version. An earlier request was a read-ahead.
+      if (loaded->requested_at_ns >= start_ns) is_confirmed = true;
     } else {
       mount_.counters().add(CacheCounter::bytes_from_cache, rest.begin - before);
     }
@@ -95,7 +97,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
 
 uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
   const auto is_continued = [&](const Stream& stream) {
-    // The kernel sends several reads of a mounted file at once, and they may overtake each other.
+    // A read need not start exactly at the end of the stream, because the kernel sends several reads of a file in the
+    // FUSE mount at once, and they may arrive out of order.
     const uint64_t slack = std::min(2 * read.size(), 8 * mount_.blocks().block_bytes);
     return stream.key_hash == key_hash && read.begin > stream.extent.begin && read.begin + slack >= stream.extent.end &&
            read.begin <= stream.extent.end + slack;

@@ -1,8 +1,9 @@
 // BlockReader: assembles a range of one version of a large file from its blocks, and detects sequential readers.
 //
-// ReadPath decides which version is read. A *stream* is a series of reads, each of which starts near the end of the
-// previous one. The BlockLoader runs ahead of a stream by twice its length, up to a limit.
-// Bounds: kMaxStreams are tracked; a new one replaces the least recently used.
+// ReadPath decides which version is read. A *stream* is a series of reads of one file, each of which starts near the
+// end of the previous one. For a stream, the BlockLoader loads ahead twice as many bytes as the stream has read so far,
+// up to BlockConfig::max_ahead_bytes().
+// Bounds: kMaxStreams streams are tracked. A new stream replaces the least recently used one.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -16,7 +17,9 @@ namespace ragfs {
 struct BlockRead {
   FileContent content;
   bool waited = false;  // some blocks came from the backend
-  // ReadRange::following_bytes need the backend, and no request of this read has shown that it still has the version.
+  // True if the caller should check that the backend still has this version. That is the case if the bytes that the
+  // caller may read next (ReadRange::following_bytes) are not known to be cached, and no backend request of this read
+  // has confirmed the version.
   bool needs_version_check = false;
 };
 
@@ -25,9 +28,10 @@ class BlockReader {
   BlockReader(MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, FillCoordinator& fills)
       : mount_(mount), tiers_(tiers), clock_(clock), fills_(fills), loader_(mount) {}
 
-  // Reads `range` of the version `known.meta`, to which FileBlocks must apply. `known.data` is the beginning of the
-  // range, if the caller has read it.
-  // Errors: stale_handle if that version is gone, which also deletes the file's entry; timeout; the backend's.
+  // Reads `range` from the version of the file that `known.meta` describes. FileBlocks::applies_to() must be true for
+  // that file. If the caller has already read the beginning of the range, it passes those bytes in `known.data`.
+  // Errors: stale_handle if the backend no longer has that version, in which case the file's cached entry is deleted;
+  // timeout; the errors of the backend.
   Result<BlockRead> read(const Context& ctx, const CachePath& target, const ReadRange& range, FileContent known);
   void stop() { loader_.stop(); }
 
@@ -38,9 +42,10 @@ class BlockReader {
     Extent extent;
   };
 
-  // Adds `read` to its stream, and returns the offset at which that stream began.
+  // Adds `read` to the stream that it continues, or starts a new stream. Returns the offset at which the stream began.
   uint64_t track(uint64_t key_hash, Extent read);
-  // Converts the errors that show an outside change to stale_handle.
+  // Returns the error to report for a failed load. If the file has been replaced or removed, that is stale_handle. In
+  // that case, and if access was denied, it also deletes the file's cached entry.
   Error on_failure(const Context& ctx, const CachePath& target, Error error);
 
   MountCacheState& mount_;

@@ -23,7 +23,7 @@ FileBlocks::FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const Ca
       meta_(std::move(meta)),
       start_(start),
       key_(tiers.key(mount.cache_path(path), ObjectKind::file)),
-      // Half of the limit leaves room for the envelope.
+      // A block takes at most half of the provider's limit for a value, which leaves room for the envelope.
       block_bytes_(std::clamp<uint64_t>(std::bit_floor(tiers.provider().capabilities().max_value_bytes / 2), 1,
                                         mount.blocks().block_bytes)),
       purges_(tiers.purges()) {
@@ -45,9 +45,11 @@ Validity FileBlocks::check(Stamp stamp) const {
 bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
   const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)));
   if (validity == Validity::valid) return true;
-  // The file's own entry stands for the version, so a block is neither revalidated nor checked later.
+  // A block that needs revalidation is accepted without a request, and no background check is queued for it. Its
+  // version equals that of the file's own entry, and that entry is revalidated instead.
   if (validity != Validity::revalidate_after_serving && !needs_revalidation(validity)) return false;
-  // Without the whole content, only a version that is never reused is a proof.
+  // A racy version counts only if the backend never reuses versions. A version that is a hash of the content cannot be
+  // verified here, because one block is not the whole content.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }
 
@@ -78,7 +80,7 @@ std::optional<Bytes> FileBlocks::get_near(const CacheKey& key, uint64_t offset, 
 
 std::optional<Bytes> FileBlocks::accept_from_provider(const CacheKey& key, const std::optional<Bytes>& object,
                                                       uint64_t offset) const {
-  // The embedded provider verifies what it reads from a disk.
+  // Verify the checksum only for a remote provider. The embedded provider itself verifies what it reads from a disk.
   std::optional<Bytes> block = accept(object, offset, !tiers_.provider().capabilities().zero_copy);
   if (block && tiers_.near() != nullptr && !mount_.blocks().is_short_lived) {
     tiers_.near()->put(key, {.payload = object->view()}, {.ttl_ms = clock_.ttl_ms()});
@@ -130,7 +132,7 @@ bool FileBlocks::has_all(Extent extent, Deadline deadline) const {
     if (!is_in_memory(offset)) distant_bytes += block_bytes_;
     if (distant_bytes > mount_.blocks().max_ahead_bytes()) return false;
   }
-  // Backwards, because a partly cached file usually lacks its end.
+  // Test the last block first, because a partly cached file usually lacks its end, so the loop can stop early.
   for (uint64_t end = extent.end; end > extent.begin; end -= block_bytes_) {
     const GetResult block = get(end - block_bytes_, /*is_use=*/false, deadline);
     if (!block || !*block) return false;
@@ -147,7 +149,8 @@ void FileBlocks::put(uint64_t offset, std::string_view data, uint64_t streamed_b
         data.substr(0, config.sequential_cutoff_bytes() - std::min(streamed_bytes, config.sequential_cutoff_bytes()));
   }
   for (; offset < meta_.size && data.size() >= size_at(offset); offset += block_bytes_) {
-    // After a timeout of the provider, the reader should not wait for another one.
+    // Stop after a mutation or a purge. Also stop if the provider's last call has failed, so that the reader does not
+    // wait for a second timeout.
     if (check(start_.stamp) >= Validity::changed || tiers_.purges() != purges_ || provider.last_call_failed()) return;
     const std::string_view payload = data.substr(0, size_at(offset));
     const std::string header = encode_envelope(describe(offset), payload);

@@ -1,11 +1,13 @@
 // FileBlocks: gets and puts the cached blocks of one version of a large file.
 //
-// A block is identified by path, index and version. The version is in its envelope and not in its key, so a new version
-// replaces the old one. A growing log would otherwise fill a provider with its past versions.
+// A block is identified by its path, index and version. The version is stored in the block's envelope and not in its
+// key, so a block of a new version overwrites that of the old version. Otherwise a growing log file would fill the
+// provider with its past versions.
 //
-// The caller knows the version from a valid entry or from the backend. A block of that version therefore counts as
-// revalidated, whatever its age or epoch. The exceptions are those of any entry: a later commit of the path invalidates
-// it, which makes `cache flush` work, and a racy version confirms nothing.
+// The caller knows the file's current version, from a valid entry or from the backend. A block with that version
+// therefore counts as revalidated, whatever its age or epoch. There are two exceptions, as for any entry. A later
+// commit of the path invalidates the block, which is how `cache flush` takes effect. And a racy version (see is_racy())
+// does not prove that the content is unchanged.
 // Thread-safety: an immutable value; its methods may be called from any thread.
 #pragma once
 
@@ -22,16 +24,19 @@ namespace ragfs {
 
 class FileBlocks {
  public:
-  // True if `mount` can cache such a file in blocks. Without a version, blocks could come from different contents.
+  // True if `mount` caches a file with these attributes in blocks. The file must have a version, because otherwise a
+  // read could combine blocks from before and after a change.
   static bool applies_to(const MountCacheState& mount, const FileMeta& meta);
 
-  // `start` must precede the backend reads whose data is put. The first three arguments must outlive this object.
+  // `start` must have been taken before the backend reads whose data is passed to put(). The first three arguments must
+  // outlive this object.
   FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, PathView path, FileMeta meta,
              const ReadStart& start);
 
   PathView path() const { return path_; }
   const FileMeta& meta() const { return meta_; }
-  // Less than configured if the provider limits its values. The last block of a file may be shorter.
+  // The size of a block. It is less than the configured size if the provider cannot store values that large. The last
+  // block of a file may be shorter.
   uint64_t block_bytes() const { return block_bytes_; }
   uint64_t key_hash() const { return key_.hash(); }
   bool is_same_version(const FileBlocks& other) const {
@@ -42,19 +47,23 @@ class FileBlocks {
     return other.purges_ == purges_ && is_valid(other.describe(0));
   }
 
-  // Below, `offset` is a multiple of block_bytes().
+  // In the following methods, `offset` must be a multiple of block_bytes().
 
-  bool is_in_memory(uint64_t offset) const;  // a hint
-  // Shares the cache's buffer. Only with `is_use` does the hit protect the block from eviction.
-  // Errors: the provider's.
+  bool is_in_memory(uint64_t offset) const;  // only a hint: get() may still miss
+  // Returns the block at `offset`, or nullopt if no valid block is cached. The result shares the cache's buffer. The
+  // hit protects the block from eviction only if `is_use` is true.
+  // Errors: those of the provider.
   GetResult get(uint64_t offset, bool is_use, Deadline deadline) const;
-  // Returns each block of `extent`, or empty Bytes in its place. After an error, the provider is not asked again.
+  // Returns one element for each block of `extent`: the cached block, or empty Bytes if it is missing. After the first
+  // error of the provider, the blocks that have not been fetched yet count as missing.
   std::vector<Bytes> get_all(Extent extent, Deadline deadline) const;
-  // Whether all of `extent`, which need not be aligned, is known to be cached. Only a block itself names its version,
-  // so this gets each one. It gives up if more than BlockConfig::max_ahead_bytes() are outside this process's memory.
+  // Returns true if all blocks of `extent`, which need not be aligned, are cached. It has to get each block, because
+  // only the block's envelope shows its version. To limit that cost, it returns false without getting any block if more
+  // than BlockConfig::max_ahead_bytes() of the extent are outside this process's memory.
   bool has_all(Extent extent, Deadline deadline) const;
-  // Stores the complete blocks in `data`, unless a mutation or a purge has intervened. `streamed_bytes` is how much the
-  // reader has read sequentially before `offset`. Best effort.
+  // Stores the complete blocks in `data`, which begins at `offset` in the file. Stores nothing if the file has been
+  // mutated since `start`, or the cache has been purged. `streamed_bytes` is the number of bytes that the reader has
+  // read sequentially before `offset`. Errors are ignored.
   void put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const;
 
  private:
@@ -75,7 +84,7 @@ class FileBlocks {
   const Path path_;
   const FileMeta meta_;
   const ReadStart start_;
-  const CacheKey key_;  // of the file's own entry
+  const CacheKey key_;  // the key of the file's own entry, from which the keys of its blocks are derived
   const uint64_t block_bytes_;
   const uint64_t purges_;
 };

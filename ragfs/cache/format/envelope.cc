@@ -14,7 +14,7 @@ static_assert(std::endian::native == std::endian::little, "the format is little-
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
 constexpr uint8_t kFormatVersion = 2;    // readers reject other versions; increment it when Header changes
 
-// Values of Header::kind besides those of ObjectKind.
+// Header::kind holds an ObjectKind, or one of these two values for the parts of a large file.
 constexpr uint8_t kAttributesKind = 4;
 constexpr uint8_t kBlockKind = 5;
 
@@ -23,7 +23,7 @@ struct Header {
   uint8_t format_version;
   uint8_t kind;
   uint16_t path_size;
-  uint64_t checksum;  // of everything else, see envelope_checksum()
+  uint64_t checksum;  // covers all other bytes of the envelope; see envelope_checksum()
   uint64_t identity_hash;
   uint64_t epoch;
   uint64_t stamp;
@@ -35,7 +35,7 @@ struct Header {
   uint32_t mode;
   uint32_t payload_size;
   uint16_t version_size;
-  uint16_t scope_size;  // length of the path's prefix that names its scope
+  uint16_t scope_size;  // length of the path's prefix that names its scope; see scope_length()
   uint8_t digest_kind;  // always 0 and never read; other values are reserved for a content digest (xxh3, sha256)
   uint8_t reserved[3];
 };
@@ -44,15 +44,16 @@ static_assert(std::is_trivially_copyable_v<Header>);
 
 constexpr size_t kChecksumEnd = offsetof(Header, checksum) + sizeof(uint64_t);
 
-// The eight bytes before the checksum field. Using them as the seed makes the checksum cover them too.
+// Returns the eight bytes before the checksum field. They are used as the seed of the hash, so that the checksum covers
+// them too.
 uint64_t seed_of(std::string_view object) {
   uint64_t seed = 0;
   std::memcpy(&seed, object.data(), sizeof seed);
   return seed;
 }
 
-// Hashes the head (Header, path and version) and uses the result as the payload's seed. For small entries this is
-// faster than a streaming hash.
+// Hashes the head (Header, path and version), and uses the result as the seed for the hash of the payload. For small
+// entries, these two hashes are faster than one streaming hash.
 uint64_t envelope_checksum(std::string_view head, std::string_view payload) {
   return hash64(payload, hash64(head.substr(kChecksumEnd), seed_of(head)));
 }

@@ -16,7 +16,7 @@
 
 namespace ragfs {
 
-// The payload of an entry of the kind `file`. All other entries are `whole`.
+// Says which part of a file the payload of an entry holds. Entries of other kinds than `file` always have `whole`.
 enum class FilePart : uint8_t {
   whole,
   attributes,  // no payload: the file is large, and its content is cached in blocks (ragfs/cache/blocks)
@@ -26,18 +26,18 @@ enum class FilePart : uint8_t {
 // The metadata of an entry. Times are nanoseconds since 1970-01-01 UTC.
 struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
-  uint64_t identity_hash = 0;  // of the backend
-  uint64_t epoch = 0;          // with `stamp`, the entry's Stamp (coordination/log_view.h); 0 = none
-  uint64_t stamp = 0;          // log position at the start of the fill, or that of the write's commit
+  uint64_t identity_hash = 0;  // the hash of the backend identity
+  uint64_t epoch = 0;          // together with `stamp`, the entry's Stamp (coordination/log_view.h); 0 = no epoch
+  uint64_t stamp = 0;  // log position at the start of the fill; for an entry stored by a write, that of its commit
   int64_t filled_at_ns = 0;
-  int64_t expires_at_ns = 0;  // logical expiry; 0 = never
+  int64_t expires_at_ns = 0;  // after this time, readers ignore the entry even if it is still stored; 0 = never
   uint64_t size = 0;          // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;
   std::string_view path;     // relative to the backend's root
   std::string_view version;  // the backend's version of the path; "" = unknown
   FilePart part = FilePart::whole;
-  uint64_t block_offset = 0;  // of a block's payload in the file
+  uint64_t block_offset = 0;  // for FilePart::block, the byte offset of the payload in the file
 };
 
 struct DecodedEnvelope {
@@ -52,11 +52,11 @@ size_t envelope_overhead_bytes(const EnvelopeInfo& info);
 // payload less than 4 GiB.
 std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload);
 
-// Checks the magic number, format version, kind and lengths, and with `verify` also the checksum. Empty if a check
-// fails; callers treat that as a miss.
+// Decodes `object`. Checks the magic number, format version, kind and lengths, and with `verify` also the checksum.
+// Returns nullopt if a check fails; callers treat that as a miss.
 std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool verify);
 
-// The fields that validation needs.
+// The header fields that are needed to validate an entry and to find its payload.
 struct PeekedHeader {
   uint64_t epoch = 0;
   uint64_t stamp = 0;
@@ -64,10 +64,10 @@ struct PeekedHeader {
   int64_t expires_at_ns = 0;
   size_t payload_at = 0;  // offset of the payload
 };
-// Fills `peeked` and returns true if `object` is an envelope of this kind, identity and path with consistent lengths.
-// Accepts only FilePart::whole.
-// Does not verify the checksum, so use it only for objects in this process's memory. Returning a std::optional instead
-// would make a hit 10 % slower.
+// Fills `peeked` and returns true if `object` is an envelope with the given kind, backend identity and path, and with
+// consistent lengths. Returns false for the parts of a large file (any FilePart except `whole`).
+// It does not verify the checksum, so use it only for objects in this process's memory. The result is an output
+// parameter, because returning a std::optional would make a cache hit 10 % slower.
 bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
                  PeekedHeader& peeked);
 

@@ -5,8 +5,9 @@
 // component of the path ("_" for the root). A namespace or account that does not match [A-Za-z0-9_-]{1,24} is replaced
 // by "h_" and 22 characters of its hash.
 //
-// A CacheKey also carries a second, 64-bit hash for in-memory tables: key_hash(). It is not part of the key's text. It
-// is computed from the path, so that a hit in memory (CacheProvider::get_by_hash()) need not build the text.
+// A CacheKey also carries a second, 64-bit hash for in-memory tables: key_hash(). That hash is not part of the key's
+// text. It is computed directly from the path, so that a hit in memory (CacheProvider::get_by_hash()) need not build
+// the text.
 // Thread-safety: immutable after construction.
 #pragma once
 
@@ -45,16 +46,20 @@ class KeySpace {
 
   CacheKey key(ObjectKind kind, uint64_t identity_hash, PathView path) const;
   // Returns the 64-bit hash, key().hash(), without building the key's text.
-  // It also names the object in the invalidation log. All namespaces share that log, so the hash omits the namespace.
+  // This hash also names the object in the invalidation log. It does not depend on the namespace, because all
+  // namespaces share that log.
   static uint64_t key_hash(ObjectKind kind, uint64_t identity_hash, PathView path) {
     return hash_of_kind(hash64(path.text(), identity_hash), kind);
   }
-  // The key of a file's block, and its hash. It extends the file's key, so purges and account shares cover it.
+  // These two return the key of block number `index` of a large file, and the hash of that key. A block's key is the
+  // file's key plus a suffix. It thus has the same account prefix, so purging an account and limiting its share of the
+  // cache also apply to its blocks.
   static CacheKey block_key(const CacheKey& file, uint64_t index);
   static uint64_t block_key_hash(const CacheKey& file, uint64_t index) { return mix64(file.hash() + index + 1); }
   static bool is_block_key(const CacheKey& key);
-  // The prefixes of all keys of an account. They include "subtree:", because version 0.6 stored the paths of removed
-  // directories under such keys, without an expiry.
+  // Returns the key prefixes of an account, one for each ObjectKind. The prefix "subtree:" is included although this
+  // version writes no such keys. Version 0.6 stored the paths of removed directories under them without an expiry, and
+  // a purge must delete those too.
   std::array<std::string, 3> account_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace
 

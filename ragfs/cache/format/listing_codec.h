@@ -1,7 +1,8 @@
 // Encodes and decodes packed listings, the payload of a cached listing (docs/internals/formats.md, "Packed listing").
 //
-// Entries are stored in display order (sort_entries), without any permission filter. Two indexes of offsets precede
-// them. One is in display order. The other is sorted by name and finds an entry in O(log n) without decoding the rest.
+// Entries are stored in display order (sort_entries()), and are not filtered by any caller's permissions. Two indexes
+// with the entries' offsets precede them. The first index is in display order. The second is sorted by name, so that an
+// entry can be found in O(log n) without decoding the others.
 // Thread-safety: pure functions. A ListingView is immutable and borrows the bytes that it was parsed from.
 #pragma once
 
@@ -17,7 +18,7 @@ namespace ragfs {
 // `entries` must be sorted by sort_entries. Names are at most 65,535 bytes.
 std::string pack_listing(const std::vector<FileInfo>& entries);
 
-// `name` points into the packed bytes.
+// One entry of a packed listing. `name` points into the packed bytes, and is valid only as long as they are.
 struct PackedEntry {
   std::string_view name;
   uint64_t size = 0;
@@ -29,8 +30,8 @@ struct PackedEntry {
 
 class ListingView {
  public:
-  // Returns nullopt if `packed` is too short for the two indexes. Takes constant time: an entry is checked when it is
-  // accessed, and a malformed entry has an empty name.
+  // Returns nullopt if `packed` is too short for the two indexes. It takes constant time, because it does not check the
+  // entries. Each entry is checked when it is accessed, and a malformed entry is returned with an empty name.
   static std::optional<ListingView> parse(std::string_view packed);
 
   size_t size() const { return count_; }

@@ -21,7 +21,7 @@ struct Frame {
 };
 static_assert(sizeof(Frame) == 24);
 
-// Covers every byte except the checksum field.
+// Returns a checksum of all bytes of the record except the checksum field.
 uint64_t checksum_of(std::string_view text) {
   const uint64_t head = hash64(text.substr(0, offsetof(Frame, checksum)));
   return hash64(text.substr(sizeof(Frame)), head);

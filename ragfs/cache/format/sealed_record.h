@@ -1,7 +1,7 @@
 // The framing of small records in files: magic number, version, length and checksum.
 //
 // To "seal" a record is to add this framing; nothing is encrypted.
-// Used for the hot keys (docs/internals/formats.md).
+// The file of hot keys uses this framing (docs/internals/formats.md, "Hot keys").
 // Callers treat a damaged or unknown record like a missing one.
 // Thread-safety: the functions are pure. FieldWriter and FieldReader are not thread-safe.
 #pragma once

@@ -13,13 +13,16 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWarmBatchSize = 256;
-constexpr uint64_t kWarmBatchBytes = uint64_t{16} << 20;  // its evictions must fit into the queue of a cache disk
+// A batch is limited in size, because the entries that it evicts from memory must fit into the write queue of a cache
+// disk.
+constexpr uint64_t kWarmBatchBytes = uint64_t{16} << 20;
 constexpr int64_t kWarmOffloadTimeoutMs = 10'000;
 constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
 
 }  // namespace
 
-// The keys of one lookup. It omits paths that may not be cached now, for example because they match a bypass rule.
+// The keys for one batched lookup. Paths that may not be cached now are omitted, for example those that match a bypass
+// rule.
 struct CacheWarmer::Batch {
   Batch(MountCacheState& mount, std::span<const HotKey> hot_keys) {
     for (const HotKey& key : hot_keys) {
@@ -32,7 +35,7 @@ struct CacheWarmer::Batch {
   std::vector<LookupKey> keys;
 };
 
-// Collects the files of warm_subtree() into batches, and applies the pass to each full batch.
+// Collects the files of warm_subtree() into batches, and counts, loads or checks each batch, depending on the WarmPass.
 class CacheWarmer::FileBatcher {
  public:
   FileBatcher(CacheWarmer& warmer, const Context& ctx, WarmPass pass, WarmReport& report)
@@ -71,7 +74,8 @@ class CacheWarmer::FileBatcher {
   void load() {
     warmer_.warm_batch(ctx_, batch_, report_);
     if (report_.failed != 0 || count_missing() == 0) return;
-    // Concurrent fills of a small cache can displace each other before they reach the disk.
+    // Some files are not in the cache although all reads succeeded, so load the batch once more. In a small cache,
+    // concurrent fills can evict each other's entries before these are written to the disk.
     WarmReport already_counted;
     warmer_.warm_batch(ctx_, batch_, already_counted);
   }
@@ -127,8 +131,9 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
   std::optional<Deadline> step_end;
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
     if (!is_new(item.path)) return true;
-    // Each step first walks to `after`, which is slow in a directory that is too large for the cache. The step's time
-    // therefore starts here, and is at least as long as that walk.
+    // Each step must first walk to `after` again, which is slow in a directory that is too large for the cache. The
+    // step's time therefore starts only here, at the first new path. The step also lasts at least as long as that walk
+    // took, so that at least half of the time goes to new paths.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
     files.add(item.path, *item.info);
     if (item.info->is_dir() || !step_end->expired()) return true;
@@ -159,7 +164,8 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> hot_key
   std::atomic<uint64_t> not_found{0};
   executor_.for_each_read(mount_, missing.size(), [&](size_t n) {
     const size_t i = missing[n];
-    // accept() revalidates an old or unconfirmed entry and, if it is unchanged, stores it as a current one.
+    // accept() revalidates an entry that needs it. If the backend's version is unchanged, the entry becomes valid
+    // again, and the content need not be read.
     if (reads_.accept(ctx, batch.targets[i], std::move(found[i])).entry) {
       ++revalidated;
     } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, batch.targets[i], keys[i].kind)) {

@@ -1,8 +1,9 @@
-// CacheWarmer: reports the most frequently read entries of one mount and loads them, or a subtree, into the cache.
+// CacheWarmer: loads the hot keys of one mount, or a whole subtree, into the cache. It also reports the hot keys.
 //
-// Those entries are the hot keys. Their read counts come from HotKeys, which is independent of the provider and can be
-// restored from the previous run (hot_keys_file.h). A hot key may therefore have no valid entry, for example
-// after an eviction, a mutation or a restart. Unlike Prefetcher::warm(), warm() waits until the entries are loaded.
+// The hot keys are the most frequently read entries. HotKeys counts their reads independently of the provider, and the
+// counts can be restored from the previous run (hot_keys_file.h). A hot key may therefore have no valid entry, for
+// example after an eviction, a mutation or a restart. Unlike Prefetcher::warm(), warm() waits until the entries are
+// loaded.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -38,8 +39,8 @@ class CacheWarmer {
   // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
-  // Loads the listings and files at and below `path`, in steps of about half a second. Each call is one step. Pass "/"
-  // as `after` in the first call, and then WarmReport::next until that is empty.
+  // Walks the subtree at `path`, loads its listings, and does with each file what `pass` says. Each call does one step
+  // of about half a second. Pass "/" as `after` in the first call, and then WarmReport::next until that is empty.
   // Errors: those of stat() and read_dir().
   Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, WarmPass pass, WarmReport& report);
 

@@ -1,4 +1,4 @@
-// PrefetchBudget: a token bucket that limits the bytes prefetched per second. Its capacity is one second's worth.
+// PrefetchBudget: a token bucket that limits the bytes prefetched per second. It holds at most the bytes of one second.
 //
 // A file's size is known only after it has been read, so the balance can become negative. Prefetching then pauses until
 // the bucket has refilled.

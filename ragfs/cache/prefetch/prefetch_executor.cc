@@ -55,7 +55,8 @@ void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, s
   MutexLock lock(mutex_);
   const bool accepted =
       !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
-  if (!accepted) return owner.add(CacheCounter::prefetch_dropped);  // `task` is destroyed after `lock`
+  // A rejected `task` is destroyed after `lock` has been released, because it is a parameter.
+  if (!accepted) return owner.add(CacheCounter::prefetch_dropped);
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
   if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();
   if (!has_monitor_) (void)pool_.wake();  // after an error, the task stays queued until a thread can be started
@@ -92,7 +93,7 @@ void PrefetchExecutor::measure_read_rate() {
   const uint64_t in_window = total - std::min(total, reads_at_window_start_);  // the sum falls when a mount is removed
   window_start_ns_ = now_ns;
   reads_at_window_start_ = total;
-  if (window_ns > kFreshNs) {  // the monitor was asleep, so start a new window
+  if (window_ns > kFreshNs) {  // the monitor was asleep, so discard this overlong window and start a new one
     quiet_ns_ = now_ns;
     return;
   }
@@ -183,15 +184,15 @@ PrefetchExecutor::Task PrefetchExecutor::take() {
     queues_[priority].pop_front();
     ++running_;
     ++owners_[task.owner].running;
-    // Another thread runs the next task or becomes the monitor.
+    // Wake another thread if there is a further task to run, or if a monitor is needed while this thread is busy.
     if (queued_locked() > 0 || (!has_monitor_ && !may_sleep())) (void)pool_.wake();
     return task;
   }
   return {};
 }
 
-// The thread keeps its nice value. Threads that a task starts for other pools would inherit a higher one, and could not
-// lower it again without privileges.
+// Prefetch threads deliberately keep the normal scheduling priority (nice value). A task may start threads for other
+// pools. Those would inherit a raised nice value, and could not lower it again without privileges.
 void PrefetchExecutor::run() {
   CacheCounters* done = nullptr;
   while (true) {

@@ -1,15 +1,16 @@
-// PrefetchExecutor: a priority queue and a byte budget, for best-effort prefetch tasks.
+// PrefetchExecutor: runs best-effort prefetch tasks on a thread pool, by priority and within a budget of bytes.
 //
-// If the queue is full, a new task replaces the oldest task of the lowest priority below its own, or is dropped. Each
-// task has an owner: a mount, identified by its CacheCounters.
+// If the queue is full, a new task replaces the oldest task of the lowest queued priority, provided that this priority
+// is below its own. Otherwise the new task is dropped. Each task has an *owner*: the mount that has submitted it, which
+// is identified by its CacheCounters.
 //
-// Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
-// - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
-//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue. While the rate is
-//   too high, the monitor wakes only once per window.
-//   The rate counts the hits and misses of all owners, for files and listings.
+// Under heavy read load, prefetching costs the readers more time in contention and wake-ups than it saves them. It is
+// therefore throttled by the *read rate*: the hits and misses per second of all owners, for files and listings.
+// - While tasks keep arriving, one idle thread acts as the *monitor*. It wakes every kTickNs, and measures the read
+//   rate over windows of kWindowNs. While the rate is too high, it wakes only once per window. The monitor also polls
+//   the queue, so submit() does not need to wake a thread while there is a monitor.
 // - A task starts only if a recent window had a rate of at most `busy_reads_per_second`.
-// - If the rate stays higher for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
+// - If the rate stays above that limit for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
 #pragma once
 
@@ -28,7 +29,8 @@
 
 namespace ragfs {
 
-// `warm` is for warm-up. It is the lowest priority, but throttling never drops it.
+// `warm` is for loading the hot keys (Prefetcher::warm()). It is the lowest priority, but throttling never drops such
+// tasks.
 enum class PrefetchPriority : uint8_t { warm, low, normal, high };
 inline constexpr size_t kPrefetchPriorities = 4;
 
@@ -44,13 +46,16 @@ class PrefetchExecutor {
 
   // Queues the task, or drops it and counts the drop. `task` must not throw.
   void submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task);
-  // A task calls this before each read. False after stop(), or if the budget is exhausted, which counts as a drop.
+  // A task calls this before each backend read, and ends if it returns false. It returns false after stop(), or if the
+  // byte budget is exhausted. The latter case is counted as a dropped task.
   bool may_continue(CacheCounters& owner);
   void spend(uint64_t bytes) { budget_.spend(bytes); }
-  // True while the read rate is too high, so that readers can skip planning prefetches. One relaxed load.
+  // True while the read rate is too high, so that readers can skip planning prefetches. It costs only one relaxed
+  // atomic load.
   bool busy() const noexcept { return busy_.load(std::memory_order_relaxed); }
 
-  // Drops the owner's queued and future tasks, and waits for its running ones. Returns false at the deadline.
+  // Drops the owner's queued and future tasks, and waits for its running tasks. Returns false if some are still running
+  // at the deadline.
   bool stop(CacheCounters& owner, Deadline deadline);
   // Call it after stop() has returned true and before `owner` is destroyed.
   void remove_owner(const CacheCounters& owner);
@@ -78,23 +83,25 @@ class PrefetchExecutor {
   static constexpr int64_t kWindowNs = 5 * kTickNs;
   static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a measurement stays valid
   static constexpr int64_t kMaxBusyNs = 100 * kTickNs;
-  static constexpr int64_t kSleepAfterNs = 100 * kTickNs;  // after the last submit()
+  // the monitor continues for this long after the last submit()
+  static constexpr int64_t kSleepAfterNs = 100 * kTickNs;
 
   bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }
   // True if a task may start: throttling is disabled, or the last measurement is still valid and showed a low rate.
   bool may_begin() const RAGFS_REQUIRES(mutex_);
   // True if the monitor is not needed: the queue is empty, the rate is low and no task has arrived recently.
   bool may_sleep() const RAGFS_REQUIRES(mutex_);
-  // Does nothing until the current window is complete.
+  // Computes the read rate of the current window, and updates busy(). Does nothing until the window is complete.
   void measure_read_rate() RAGFS_REQUIRES(mutex_);
-  void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);  // all queued tasks except `warm`
+  void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);  // drops all queued tasks except those of priority `warm`
   uint64_t total_reads() const RAGFS_REQUIRES(mutex_);
   Task take() RAGFS_REQUIRES(mutex_);
-  // Drops one task of a lower priority. Returns false if there is none.
+  // Drops one queued task whose priority is below `priority`. Returns false if there is none.
   bool make_room(PrefetchPriority priority) RAGFS_REQUIRES(mutex_);
   size_t queued_locked() const RAGFS_REQUIRES(mutex_);
-  // Counts a task of the owner `done` as finished, unless it is nullptr, and takes the next. Acts as the monitor
-  // meanwhile, if one is needed. Empty if there is nothing to do for this thread.
+  // Returns the next task for this thread, or an empty task if the thread has nothing to do. `done` is the owner of the
+  // task that this thread has just finished, or nullptr. If no task may start yet and a monitor is needed, this thread
+  // acts as the monitor until a task may start.
   Task next(CacheCounters* done);
   void run();
 

@@ -1,8 +1,9 @@
 // PrefetchYield: tracks the yield (the share of prefetched entries that were used) of each Prefetcher::Reason.
 //
-// A reason is the heuristic that chose an entry for prefetching, such as a sequential read (prefetcher.h).
-// A reason with a low yield is suspended, except for occasional trials that let it recover when the workload changes.
-// The counts are halved whenever they reach kWindow prefetches.
+// A reason is the heuristic that chose an entry for prefetching, such as a sequential read (prefetcher.h). If a reason
+// has a low yield, it is *suspended*: its prefetches are skipped. An occasional prefetch is still allowed as a trial,
+// so that the reason can recover when the workload changes.
+// A reason's counts are halved whenever they reach kWindow prefetches, so that recent prefetches weigh more.
 // Thread-safety: all methods may be called from any thread. Concurrent updates can make the counts slightly inexact.
 #pragma once
 

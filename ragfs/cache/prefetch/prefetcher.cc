@@ -17,7 +17,8 @@ constexpr std::string_view kOverview = ".overview.md";
 constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for this long counts as waste
 constexpr uint64_t kMinHotReads = 2;       // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
-constexpr size_t kListingsAhead = 2;  // of the directory whose files are being read
+// The listings of up to this many directories are prefetched on each side of the directory whose files are being read.
+constexpr size_t kListingsAhead = 2;
 
 std::optional<Path> child_path(PathView directory, std::string_view name) {
   Result<Path> path = Path::join(directory, name);
@@ -110,7 +111,8 @@ void Prefetcher::count_use(PathView path, UnreadPrefetches::Note note, bool may_
 void Prefetcher::on_miss(PathView path, bool may_trigger) {
   // If the file was prefetched, it was changed or evicted before this read.
   count_waste(path, ObjectKind::file);
-  // A reader that joins a running prefetch counts as a miss, but the prediction was right.
+  // Count the miss of an abstract as a use of that prediction. A reader that joins a running prefetch is reported as a
+  // miss, although the prediction was right.
   if (may_trigger && path.name() == kAbstract) yield_.record_use(static_cast<size_t>(Reason::abstract));
   if (may_trigger && predicts_siblings_) detect_siblings(path, /*was_prefetched=*/false);
   if (!may_trigger || !predicts_all_ || throttled()) return;
@@ -290,12 +292,13 @@ void Prefetcher::read_sequence(const Path& directory, const std::string& before,
       items.push_back({*std::move(path), ObjectKind::file, Reason::sequence});
     }
   }
-  // A read of the middle file starts the next prefetch, before the reader reaches the end of this one.
+  // Mark the middle file. Reading it starts the next prefetch, before the reader has reached the last of these files.
   if (!items.empty()) items[items.size() / 2].marked = true;
   read_items(items, PrefetchPriority::high);
 }
 
-// Looks in both directions, because ripgrep reads a directory backward. The part that has been read is already cached.
+// Prefetches the neighbors on both sides of `path`, because some programs, such as ripgrep, read a directory backward.
+// The side that the program has already read is cached, so it causes no backend reads.
 void Prefetcher::read_around(PathView path, ObjectKind kind, Reason reason) {
   if (!is_worthwhile(reason)) return;
   const SharedListing listing = listing_of(Path(path.parent()), reason);
@@ -320,7 +323,8 @@ void Prefetcher::read_below_overview(const Path& directory, const Bytes& overvie
   if (!is_worthwhile(Reason::named)) return;
   const SharedListing listing = listing_of(directory, Reason::named);
   if (listing == nullptr) return;
-  // Only the entries that the overview names, in its order.
+  // Prefetch only the entries that the overview names, in the order in which it names them. For a subdirectory,
+  // prefetch its overview.
   std::vector<std::pair<size_t, Item>> named;
   for (const FileInfo& entry : *listing) {
     const bool is_file = is_readable_file(entry) && entry.size <= mount_.policy().config().max_file_size_bytes;
@@ -361,7 +365,8 @@ void Prefetcher::select_candidates(const std::vector<Item>& items, Candidates& c
     if (candidates.items.size() >= limit) break;
     if (!may_read(item.path, item.kind)) continue;
     const CachePath& target = candidates.targets.emplace_back(mount_.cache_path(item.path));
-    // Skip the lookup of an entry that is probably in memory. If it is absent or invalid, only a prefetch is lost.
+    // Skip an entry that is probably in memory, without looking it up. If it is in fact absent or invalid, the only
+    // consequence is that it is not prefetched.
     if (tiers_.may_hold_in_memory(target, item.kind) || is_futile(item)) {
       candidates.targets.pop_back();
       continue;
@@ -377,9 +382,10 @@ std::vector<Prefetcher::Item> Prefetcher::select_missing(const Candidates& candi
   std::vector<Item> missing;
   for (size_t i = 0; i < candidates.items.size(); ++i) {
     const Item& item = *candidates.items[i];
-    // An unconfirmed entry is left to its next reader, which revalidates it and reads the file only if it changed.
+    // Do not prefetch an entry that is cached but needs revalidation. Its next reader revalidates it, and reads the
+    // file only if it has changed.
     if (found[i].hit || found[i].unconfirmed) {
-      // A copy to the near cache saves a later reader the round trip.
+      // Count a copy to the near cache as a prefetch, because it saves a later reader the round trip to the provider.
       if (found[i].copied_to_near) count_fill(item, found[i].hit->envelope.payload.size());
       continue;
     }
@@ -398,7 +404,8 @@ void Prefetcher::read_items(const std::vector<Item>& items, PrefetchPriority pri
   if (candidates.items.empty()) return;
 
   const Context ctx;
-  // Without a current view, the new entries would have no valid stamp.
+  // Give up if this process's view of the log cannot be brought up to date, because the new entries would have no valid
+  // stamp.
   if (!candidates.targets.front().make_current(ctx.deadline)) return;
   const NearCopy near_copy = priority == PrefetchPriority::warm ? NearCopy::yes : NearCopy::prefetch;
   const std::vector<LookupResult> found = reader_.lookup_many(candidates.keys, ctx.deadline, near_copy);
@@ -419,7 +426,7 @@ void Prefetcher::read_remaining(Reads& reads) {
     if (!executor_.may_continue(mount_.counters())) return;
     const Item& item = reads.items[i];
     const CachePath target = mount_.cache_path(item.path);
-    // A reader may have been faster.
+    // Test the item again, because a reader may have cached it since the lookup.
     if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target, item.kind)) continue;
     (void)read_item(item, target);
   }
@@ -427,7 +434,8 @@ void Prefetcher::read_remaining(Reads& reads) {
 
 bool Prefetcher::read_item(const Item& item, const CachePath& target) {
   RAGFS_PAUSE_POINT("prefetch.before_read");
-  // The items of warm() are not predictions, but restore the working set.
+  // The items of warm() restore entries that were in use, and are not guesses. They are therefore stored as ordinary
+  // entries, and not as speculative ones, which are evicted first.
   const FillKind fill_kind = item.reason == Reason::warm ? FillKind::ordinary : FillKind::speculative;
   const Result<Prefetched> loaded = fills_.prefetch(Context(), mount_, target, item.kind, fill_kind);
   if (!loaded) {

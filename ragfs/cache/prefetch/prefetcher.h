@@ -1,16 +1,23 @@
 // Prefetcher: predicts which entries of one mount will be read next and prefetches them on the PrefetchExecutor.
 //
-// Readers report their accesses (on_*), which costs them a few loads. These accesses trigger a prefetch:
-// - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
-// - a tree: the `.abstract.md` of its directories;
-// - two consecutive files of a directory: the following files, and more once half of those have been read;
-// - in an object store, several files of a listed directory: their siblings, and the listings beside that directory;
-// - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
-// - a miss or a listing in a scope: the scope's hot keys, which are its most frequently read entries (hot_keys.h).
-// By default, only the abstracts and siblings of remote backends are prefetched (PrefetchConfig::defaults_only).
-// Prefetches are ordinary fills, but count neither as hits nor as misses. Their entries are evicted first until they
-// are read (store/memory/s3_fifo.h). Predictions that have rarely been used are suspended (prefetch_yield.h).
-// Each prefetched entry is remembered until it is read (a use), or is changed, evicted or unread for too long (waste).
+// Readers report their accesses through the on_*() methods, which usually cost only a few memory loads. An access that
+// starts a prefetch is a *trigger*. OpenViking keeps two summaries in each directory: a short `.abstract.md` (the
+// abstract) and a longer `.overview.md` (the overview). The triggers are:
+// - Listing a directory prefetches the abstracts of its subdirectories, and at low priority their overviews and
+//   listings.
+// - Walking a tree prefetches the abstracts of its directories.
+// - Reading two consecutive files of a directory prefetches the following files, and more once half of those are read.
+// - In an object store, reading several files of a listed directory prefetches the other files near them (siblings),
+//   and the listings of the neighboring directories.
+// - A hit on an overview prefetches the listing of its directory, and the files that the overview names.
+// - A miss or a listing prefetches the hot keys of its scope: the most frequently read entries there (hot_keys.h).
+//
+// By default, only abstracts and siblings are prefetched, and only from remote backends
+// (PrefetchConfig::defaults_only). Prefetches are ordinary fills, but count neither as hits nor as misses. Until a
+// prefetched entry is read, it is among the first to be evicted (store/memory/s3_fifo.h).
+// Each prefetched entry is tracked. It counts as *used* when it is read, and as *waste* if it is changed or evicted
+// first, or stays unread for too long. A kind of prediction whose entries are rarely used is suspended
+// (prefetch_yield.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -46,8 +53,8 @@ class Prefetcher {
     return config.enabled && (!config.defaults_only || mount.backend().traits().costs.at_least(CallCost::round_trip));
   }
 
-  // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false; the read then
-  // starts no prefetch and only counts an earlier one as used or wasted.
+  // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false. The read then
+  // starts no prefetch, but an earlier prefetch of the file is still counted as used or wasted.
   void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
     if (unread_.size() != 0) {
       if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]] {
@@ -65,11 +72,13 @@ class Prefetcher {
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
   void on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options);
-  // Called before a tree walk. Returns how many of its directories on_tree() accepts, or 0 to skip that call.
+  // Called before a tree walk. Returns the maximum number of the walk's directories that the caller should then pass to
+  // on_tree(). If it returns 0, the caller should not call on_tree().
   size_t begin_tree(PathView root);
   void on_tree(std::vector<Path> directories);
-  // Called for a mutation of `path`: counts unread prefetches of the file and of its parent's listing as waste. Entries
-  // below `path` cannot be found by hash; each is counted when a read misses it or when expire_unread() removes it.
+  // Called for a mutation of `path`. Counts unread prefetches of the file and of its parent's listing as waste.
+  // Prefetched entries below `path` cannot be found here, because only the hashes of their paths are stored. Each of
+  // them is counted later, when a read misses it or when expire_unread() removes it.
   void on_change(PathView path) {
     hints_.set(hint_key(path, ObjectKind::file), 0);
     count_waste(path, ObjectKind::file);
@@ -79,25 +88,30 @@ class Prefetcher {
   // Loads these keys in the background.
   void warm(const std::vector<HotKey>& keys);
 
-  // Starts no more tasks, interrupts the running ones and waits for them. Returns false at the deadline.
+  // Starts no more tasks, interrupts the running tasks and waits for them. Returns false if some are still running at
+  // the deadline.
   bool stop(Deadline deadline);
 
  private:
   static constexpr std::string_view kOverviewEnd = "/.overview.md";
-  // A task reads at most PrefetchConfig::max_objects entries from the backend. It looks up this many times as many,
-  // because some are already cached.
+  // A task reads at most PrefetchConfig::max_objects entries from the backend. It looks up kCandidatesPerObject times
+  // that number of entries in the cache, because some of them are already cached.
   static constexpr size_t kCandidatesPerObject = 4;
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree, sibling };
-  // Why an entry is prefetched. The share of used prefetches is tracked per reason. `abstract`, `overview`, `listing`:
-  // that entry of a directory that was just listed as a subdirectory. `sequence`: files are being read in order.
-  // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
-  // `sibling`: the files of its directory are being read in turn.
+  // Why an entry is prefetched. The share of used prefetches is tracked separately for each reason.
+  // - `abstract`, `overview`, `listing`: the entry is the abstract, overview or listing of a directory that has just
+  //   appeared in a listing.
+  // - `sequence`: the files of the entry's directory are being read in the order of the listing.
+  // - `named`: an overview that was just read names the entry.
+  // - `hot`: the entry is a hot key of a scope that is being read.
+  // - `warm`: warm() has requested the entry.
+  // - `sibling`: several files of the entry's directory are being read, in any order.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm, sibling };
   struct Item {
     Path path;
     ObjectKind kind = ObjectKind::file;
     Reason reason = Reason::warm;
-    bool marked = false;  // reading this item continues the sequence
+    bool marked = false;  // a read of this item triggers the next prefetch of the sequence
   };
   struct Listed {
     Path directory;
@@ -114,7 +128,7 @@ class Prefetcher {
     return hash64(path.text(), mount_.cache_path(path).absence_id() + static_cast<uint64_t>(kind));
   }
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
-  // True, and counted, while the read rate is too high for prefetching.
+  // Returns true while the read rate is too high for prefetching, and then counts the trigger as skipped.
   bool throttled() {
     if (!executor_.busy()) [[likely]] {
       return false;
@@ -122,7 +136,8 @@ class Prefetcher {
     count(CacheCounter::prefetch_throttled);
     return true;
   }
-  // True if prefetching is possible and the cooldown of this trigger and path has passed. Restarts the cooldown.
+  // Returns true if prefetching is possible and the cooldown of this trigger and path has ended. In that case, it
+  // starts a new cooldown.
   bool try_trigger(Trigger trigger, PathView path);
   void submit(PrefetchPriority priority, std::function<void()> task);
   // False while the reason is suspended because too few of its prefetches were used.
@@ -136,42 +151,50 @@ class Prefetcher {
   void detect_sequence(PathView path);
   void detect_siblings(PathView path, bool was_prefetched);
   void continue_sequence(PathView path);
-  void enter_scope(PathView path);  // prefetches the hot keys of the path's scope, once per cooldown
+  void enter_scope(PathView path);  // prefetches the hot keys of the path's scope, at most once per cooldown
 
-  // These run on the executor's threads.
-  // For each subdirectory: its abstract if `urgent`, otherwise its overview and listing.
+  // The following methods run on the executor's threads.
+  //
+  // Returns the items to prefetch for the subdirectories of `listed`: their abstracts if `urgent`, and otherwise their
+  // overviews and listings.
   std::vector<Item> items_below(const Listed& listed, bool urgent);
   void read_hot(const Path& scope);
-  // Prefetches the files that follow `name` in the listing, provided that `before`, the file read previously, directly
-  // precedes `name`. `before` is empty if the sequence is already established.
+  // Prefetches the files that follow `name` in the listing of `directory`. `before` is the file that was read
+  // previously. Nothing is prefetched unless `before` directly precedes `name`. An empty `before` skips this test, for
+  // a sequence that has already been detected.
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
-  // Prefetches the files, or the listings of the directories, that are nearest to `path` in its parent's listing.
+  // Prefetches the neighbors of `path` in its parent's listing: the nearest files if `kind` is `file`, and otherwise
+  // the listings of the nearest directories.
   void read_around(PathView path, ObjectKind kind, Reason reason);
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
   void select_candidates(const std::vector<Item>& items, Candidates& candidates);
-  // Returns the candidates that need a backend read, given their lookups. Counts the copies to the near cache.
+  // Returns the candidates that need a backend read; `found` has the results of their lookups. A candidate that the
+  // lookup has copied to the near cache is counted as a finished prefetch.
   std::vector<Item> select_missing(const Candidates& candidates, const std::vector<LookupResult>& found,
                                    Deadline deadline);
-  // Reads items until none is left or the executor refuses. Several tasks may share `reads`.
+  // Reads items until none is left or PrefetchExecutor::may_continue() returns false. Several tasks may share `reads`.
   void read_remaining(Reads& reads);
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
   bool is_futile(const Item& item);
   // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
   bool read_item(const Item& item, const CachePath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
-  // From the cache, after a prefetch if necessary. nullptr if that fails.
+  // Returns the cached listing of `directory`, and prefetches it first if it is not cached. Returns nullptr if that
+  // fails.
   SharedListing listing_of(const Path& directory, Reason reason);
   SharedListing cached_listing(const CachePath& target);
   // True if the mount caches `path` and its cache policy allows prefetching it.
   bool may_read(PathView path, ObjectKind kind) const;
-  // False while the provider is bypassed, or every hit is revalidated: a prefetch would then save no backend call.
+  // Returns false while the provider's circuit breaker is open, or while every hit must be revalidated. A prefetch
+  // would then save no backend call.
   bool can_fill() const;
   void count(CacheCounter counter, uint64_t by = 1) { mount_.counters().add(counter, by); }
   // Counts a finished prefetch and remembers it in unread_.
   void count_fill(const Item& item, uint64_t bytes);
-  // Removes old entries from unread_ and counts them as waste. Does nothing if it ran recently.
+  // Removes the entries that have stayed unread for too long from unread_, and counts them as waste. Does nothing if it
+  // has run during the last minute.
   void expire_unread();
   int64_t now_ms() const { return clock_.monotonic_ns() / kNsPerMs; }
 
@@ -180,7 +203,7 @@ class Prefetcher {
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
-  PathHints& hints_;  // by hint_key(): 1 if the last prefetch was futile
+  PathHints& hints_;  // under hint_key(), 1 means that a prefetch found the entry missing, unreadable or too large
   PrefetchExecutor& executor_;
   const bool predicts_;      // false: only warm() prefetches
   const bool predicts_all_;  // false: only abstracts and siblings are predicted

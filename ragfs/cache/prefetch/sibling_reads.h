@@ -1,8 +1,10 @@
-// SiblingReads: detects that the files of a listed directory are being read in turn, in any order.
+// SiblingReads: detects that the files of a listed directory are being read one after another, in any order.
 //
-// That is how a copy, tar or ripgrep reads a tree. It takes three different files in quick succession, or only one if
-// prefetched siblings were used a moment ago, because the reader has then come from the previous directory.
-// The table has a fixed size. A directory that loses its slot is not detected until it is listed again.
+// A copy, tar or ripgrep reads a tree in this way. The pattern is detected after reads of three different files in
+// quick succession. One read is enough if a prefetched sibling was read during the last second, because the reader has
+// then probably moved on from the previous directory.
+// The table has a fixed size. If another directory takes a directory's slot, reads in the replaced directory are not
+// detected until it is listed again.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,8 +28,8 @@ class SiblingReads {
     return slots_[directory % kSlots].directory == directory;
   }
 
-  // Records a miss, or the first read of a prefetched sibling. Returns true if the files around it should be
-  // prefetched: at the detection, and then after every `stride` reads.
+  // Records a miss, or the first read of a prefetched sibling. Returns true if the files around `file` should be
+  // prefetched. That is the case when the pattern is first detected, and then after every `stride` reads.
   bool on_read(uint64_t directory, uint64_t file, bool was_prefetched, uint32_t stride, int64_t now_ms) {
     const MutexLock lock(mutex_);
     if (was_prefetched) in_use_until_ms_ = now_ms + kMaxPauseMs;
@@ -48,7 +50,7 @@ class SiblingReads {
     uint64_t directory = 0;
     uint64_t last_file = 0;
     int64_t active_until_ms = 0;
-    uint32_t reads_left = 0;  // until the next prefetch
+    uint32_t reads_left = 0;  // the number of reads until the next prefetch
   };
 
   mutable Mutex mutex_;

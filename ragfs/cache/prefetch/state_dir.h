@@ -1,7 +1,8 @@
-// StateDir: the local directory that holds a namespace's hot-key list.
+// StateDir: the local directory that holds the list of hot keys of one cache namespace.
 //
-// The hot keys are the most frequently read ones, which the next run prefetches (prefetch/hot_keys_file.h).
-// The directory is created with mode 0700. It must be outside all served directories, where clients could modify it.
+// The hot keys are the most frequently read entries, which the next run can prefetch (prefetch/hot_keys_file.h).
+// The directory is created with mode 0700. It must be outside all directories that RAGFS serves, because clients could
+// otherwise modify it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,7 +23,8 @@ class StateDir {
   // Returns $XDG_STATE_HOME/ragfs/<name>, else ~/.local/state/ragfs/<name>, else "".
   static std::string default_path(std::string_view name);
 
-  // Errors: config if the directory is equal to or inside one of `served`, after resolving symbolic links.
+  // Errors: config if the state directory is one of the directories in `served`, or is inside one. Symbolic links are
+  // resolved before the comparison.
   Result<void> check_outside(const std::vector<std::string>& served) const;
 
   bool configured() const { return !path_.empty(); }

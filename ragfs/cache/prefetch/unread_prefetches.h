@@ -26,7 +26,8 @@ class UnreadPrefetches {
 
   UnreadPrefetches();
 
-  // Returns the number of unread entries that this one displaces, including an earlier entry with the same `id`.
+  // Adds an entry. Returns the number of unread entries that it displaces, including an earlier entry with the same
+  // `id`.
   size_t add(uint64_t id, Note note, int64_t now_ms) noexcept;
   // Removes the entry and returns its note. Empty if there is none.
   std::optional<Note> take(uint64_t id) noexcept {
@@ -40,8 +41,9 @@ class UnreadPrefetches {
  private:
   static constexpr size_t kBuckets = 8'192;
   static constexpr size_t kWays = 4;
-  // A word is {ID tag : 28 | reason : 3 | marked : 1}, or 0 if free; add() ignores an ID whose tag is 0. Unless the set
-  // is empty, every cache hit reads a bucket, so the table is kept small (128 KiB).
+  // Each slot is a 32-bit word: 28 bits of the ID (the tag), then 3 bits for the reason, and 1 bit for `marked`. The
+  // word 0 means a free slot, so add() ignores an ID whose tag is 0. The table is kept small (128 KiB), because every
+  // cache hit reads one of its buckets unless the set is empty.
   static constexpr uint32_t kMarked = 1;
   static constexpr uint32_t kTagMask = ~uint32_t{2 * Note::kReasons - 1};
   using Words = std::array<std::atomic<uint32_t>, kWays>;

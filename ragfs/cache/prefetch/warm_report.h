@@ -11,9 +11,9 @@ namespace ragfs {
 
 // What a walk of a subtree does with each file. Every pass loads the listings.
 enum class WarmPass : uint8_t {
-  count,  // only counts it
-  load,   // reads it unless it is cached
-  check,  // counts it as missing unless it is cached
+  count,  // only counts the file
+  load,   // reads the file unless it is cached
+  check,  // counts the file as missing unless it is cached
 };
 
 struct WarmReport {
@@ -23,9 +23,9 @@ struct WarmReport {
   uint64_t bytes = 0;      // total size of the entries read from the backend
   uint64_t not_found = 0;  // no longer exist
   uint64_t failed = 0;     // could not be read
-  uint64_t missing = 0;    // not in the cache after all were loaded
+  uint64_t missing = 0;    // not in the cache at the end of the warm-up, for example because they were evicted again
   uint64_t skipped = 0;    // files of a subtree that are too large for the cache or excluded from it
-  std::string next;        // where the next step of a subtree continues; empty after the last
+  std::string next;        // the path after which the next step of a subtree continues; empty after the last step
 };
 
 }  // namespace ragfs

@@ -14,10 +14,10 @@ constexpr int64_t kMinAccessPeriodMs = 100;
 constexpr size_t kAccessChecksPerPeriod = 8;
 constexpr int64_t kCheckTimeoutPerPageMs = 1'000;
 constexpr int64_t kMaxBudgetPeriodMs = 60'000;
-constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for this long
+constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for at most this many periods
 constexpr int64_t kMaxCheckBackoffMs = 3'600'000;
 
-// A database has few connections, and readers need them.
+// The limit depends on the backend, because a database has only a few connections, and readers need them too.
 size_t max_running_file_checks(const FileSystemTraits& traits) { return traits.costs.background_requests; }
 
 int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entries / kKeysPerPage); }
@@ -66,7 +66,8 @@ std::optional<Path> BackgroundChecker::take(Queue& queue) {
   if (timer_.stopping() || !queue.ready_at().expired()) return std::nullopt;
   std::optional<Path> path = queue.paths.take();
   if (path) queue.running.insert(*path);
-  schedule();  // this worker may hang
+  // Let another worker start the next check, because the check of this worker may hang.
+  schedule();
   return path;
 }
 
@@ -76,7 +77,7 @@ void BackgroundChecker::pause(Queue& queue, Deadline until) {
   if (until.at_monotonic_ns() > queue.paused_until.at_monotonic_ns()) queue.paused_until = until;
 }
 
-// If no thread can be started, a later add() tries again.
+// A failure to start a thread is ignored here, because a later add() calls this function again.
 void BackgroundChecker::schedule() try {
   if (timer_.stopping()) return;
   Deadline next = access_.ready_at();
@@ -144,7 +145,8 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
   const int64_t backoff_ms = std::max(2 * next.backoff_ms, pages * kPauseAfterErrorMs);
   next.backoff_ms = has_failed ? std::min(backoff_ms, kMaxCheckBackoffMs) : 0;
   int64_t delay_ms = next.backoff_ms;
-  // A long listing then costs no more than a short one, and leaves the rest of the budget to those.
+  // While the budget is low, wait one period per page. A long listing then uses no more requests over time than a
+  // listing of one page, which leaves the rest of the budget to the short listings.
   if (is_budget_low && pages > 1) delay_ms = std::max(delay_ms, pages * budget_period_ms_);
   next.until = Deadline::in_ms(delay_ms);
   if (delay_ms == 0) postponed_.erase(listing);
@@ -171,7 +173,8 @@ void BackgroundChecker::check_file(PathView path) {
   charge(files_, 1);
   const Result<Revalidation> checked = replies_.revalidate(ctx, target, *entry);
   if (!checked) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
-  // An entry that was neither confirmed nor invalidated has no version, or a racy one. Only a new fill helps.
+  // If the check has rejected the entry but has not invalidated it, the entry has no version or a racy one (see
+  // is_racy()). No later check could confirm it either, so erase it and read the file again.
   if (*checked == Revalidation::rejected && find_old()) {
     core_.tiers().erase_file(target, ctx.deadline);
     if (entry->has_content()) (void)core_.fills().read_file(ctx, mount_, target);
@@ -186,8 +189,9 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
     if (!view || !entry->needs_revalidation_after_serving()) return std::nullopt;
     return pages_for_entries(view->size());
   }
-  // A write below the directory may have invalidated the listing while it was queued. Readers would still use it.
-  // The recheck is not charged, because it saves that of the next reader.
+  // No valid listing was found. A write below the directory may have invalidated it while it was queued. Readers could
+  // still use that listing after a recheck (listing_recheck.h), so do the recheck now. Its requests are not charged to
+  // the budget, because the next reader would otherwise have to send them.
   ctx.bypass.cache = false;
   const std::optional<RecheckedListing> rechecked = core_.fills().recheck_listing(ctx, mount_, target);
   if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;
@@ -204,8 +208,8 @@ void BackgroundChecker::check_listing(PathView path) {
   const Result<SharedListing> listing = replies_.read_dir(ctx, target);
 
   const bool has_failed = !listing && !is_absence(listing.error().code);
-  const int64_t pages =
-      listing ? pages_for_entries((*listing)->size()) : *cached_pages;  // the last one may have failed
+  // A failed listing is charged in full, because it may have failed only at its last page.
+  const int64_t pages = listing ? pages_for_entries((*listing)->size()) : *cached_pages;
   charge(listings_, pages);
   schedule_next_check(Path(path), pages, has_failed);
   if (has_failed) return pause(listings_, Deadline::in_ms(kPauseAfterErrorMs));
@@ -224,13 +228,14 @@ void BackgroundChecker::check_directory(PathView path) {
 }
 
 void BackgroundChecker::check_access(PathView path) {
-  // The backend reports no version for a file that it may only list.
+  // If the credentials may list the file but not read it, the backend can return an empty version instead of an error.
   const Result<std::string> version = replies_.version(check_context(), mount_.cache_path(path));
   const bool is_denied = version ? version->empty() : version.error().code == ErrorCode::permission_denied;
   mount_.counters().add(CacheCounter::background_check);
 
   if (access_checks_left_ == 0) access_checks_left_ = kAccessChecksPerPeriod;
-  if (is_denied) access_checks_left_ = kMaxQueuedPaths;  // a change of policy rarely concerns only one file
+  // After a denial, check all queued files without a pause, because a change of permissions rarely affects only one.
+  if (is_denied) access_checks_left_ = kMaxQueuedPaths;
   const MutexLock lock(mutex_);
   access_checks_left_ = access_.paths.empty() ? 0 : access_checks_left_ - 1;
   if (access_checks_left_ == 0) access_.paused_until = Deadline::in_ms(access_period_ms_);

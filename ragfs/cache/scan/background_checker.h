@@ -1,14 +1,17 @@
-// BackgroundChecker: compares entries with the backend after they were served. There are two reasons:
+// BackgroundChecker: compares cached entries with the backend after they were served. It does so in two cases:
 //
-// - The entry is old, and the mount is exclusive (stale-while-revalidate, RFC 5861).
-// - Only listings have confirmed a file. An object store can allow listing a file, and deny reading it, so such files
-//   take turns in a version check, which needs the permission to read.
+// - An *old entry* has been served. That is an entry of an exclusive mount that is older than `revalidate_ms`. Such a
+//   mount serves the entry first and revalidates it afterwards (stale-while-revalidate, RFC 5861).
+// - A file has been served only because a listing showed its version. An object store can allow listing a file but deny
+//   reading it. Such files therefore take turns in an *access check*: a request for the file's version, which needs the
+//   permission to read.
 //
-// The ReplyChecker invalidates what has changed or is denied.
-// Bounds: kMaxQueuedPaths per queue; a path that finds no place is added at a later use. In an object store, each kind
-// of old entry has a budget of requests (docs/internals/consistency.md, "The budget of checks"). There are 16 access
-// checks per `revalidate_ms`, until one is denied. Each queue has its own limit on running checks, and a path takes
-// only one place, so a request that hangs does not stop the other checks.
+// The ReplyChecker invalidates the entries that have changed, or to which the backend denies access.
+// Bounds: each queue holds kMaxQueuedPaths paths. A path that does not fit is offered again when it is next read. In an
+// object store, each kind of old entry has a budget of requests (docs/internals/consistency.md, "The budget of
+// checks"). There are 16 access checks per `revalidate_ms`, and more once one of them has been denied. Each queue has
+// its own limit on running checks, and runs only one check per path, so a request that hangs does not stop the other
+// checks.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -31,7 +34,8 @@ class BackgroundChecker {
                     const MountCacheConfig& config);
   ~BackgroundChecker() { stop(); }
 
-  // These two queue a path, at most once. The kind `subtree` stands for an entry of KnownDirectories.
+  // These two methods queue a path for a check, unless it is already queued or being checked. The kind `subtree` means
+  // that the check is for the existence of a directory in KnownDirectories.
   void add_old_entry(PathView path, ObjectKind kind);
   void add_access_check(PathView path);
   // Interrupts the running checks, and starts no further one. stop() also waits for them.
@@ -51,14 +55,14 @@ class BackgroundChecker {
     }
 
     const size_t max_running;
-    const int64_t requests_per_period = 0;  // the budget, for charge()
-    int64_t paid_at_ns = 0;                 // when the budget will have covered the requests so far
+    const int64_t requests_per_period = 0;  // the budget: requests per `budget_period_ms_`; see charge()
+    int64_t paid_at_ns = 0;  // the monotonic time by which the budget will have earned all requests sent so far
     Paths paths{kMaxQueuedPaths};
-    std::set<Path> running = {};  // these are not in `paths`
+    std::set<Path> running = {};  // the paths that are being checked; they are not in `paths`
     Deadline paused_until = Deadline::at_ns(0);
   };
   using OldEntries = CheckQueue<MostUsedQueue>;
-  // A listing is not queued for some time after a check that was expensive or has failed.
+  // Keeps a listing out of the queue for some time, after its check has needed many requests or has failed.
   struct Postponement {
     Deadline until = Deadline::at_ns(0);
     int64_t backoff_ms = 0;  // 0 after a success
@@ -66,7 +70,7 @@ class BackgroundChecker {
 
   template <typename Queue>
   void add(Queue& queue, PathView path) RAGFS_REQUIRES(mutex_);
-  // Adds the path to the running ones. Empty unless the queue is ready.
+  // Moves the next path of `queue` to `queue.running`, and returns it. Returns nullopt if no check may start now.
   template <typename Queue>
   std::optional<Path> take(Queue& queue);
   template <typename Queue>
@@ -75,10 +79,10 @@ class BackgroundChecker {
   bool is_postponed(PathView listing) const RAGFS_REQUIRES(mutex_);
   // Decides when `listing`, which was just checked, may be queued again.
   void schedule_next_check(const Path& listing, int64_t pages, bool has_failed);
-  // Wakes a worker when the first queue is ready.
+  // Wakes a worker if any queue may start a check now. Otherwise sets the timer to the earliest time at which one may.
   void schedule() RAGFS_REQUIRES(mutex_);
   Deadline on_timer();
-  // Takes one path from each queue.
+  // Runs at most one check from each queue.
   void run_checks();
   template <typename Queue>
   void run_check(Queue& queue, void (BackgroundChecker::*check)(PathView));
@@ -87,7 +91,8 @@ class BackgroundChecker {
   void check_listing(PathView path);
   void check_directory(PathView path);
   void check_access(PathView path);
-  // Empty unless an old listing of `target` may still be served.
+  // Returns the number of pages that listing `target` again is expected to need. Returns nullopt if no check is needed,
+  // because the cache has no old listing of `target` that readers could still use.
   std::optional<int64_t> pages_of_old_listing(const CachePath& target);
 
   MountCacheState& mount_;
@@ -98,10 +103,12 @@ class BackgroundChecker {
   const int64_t access_period_ms_;
   const int64_t budget_period_ms_;
 
-  size_t access_checks_left_ = 0;  // in this period; used only by the one running access check
+  // The access checks that remain in this period. It needs no lock, because only one access check runs at a time.
+  size_t access_checks_left_ = 0;
 
   Mutex mutex_;  // guards the queues
-  // In S3, a listing or the stat of a directory costs as much as twelve version checks.
+  // Listings and directories have much smaller budgets than files, because in S3 a listing or the stat of a directory
+  // costs as much as twelve version checks of files.
   OldEntries files_;
   OldEntries listings_{.max_running = 2, .requests_per_period = 6};
   OldEntries known_directories_{.max_running = 2, .requests_per_period = 2};

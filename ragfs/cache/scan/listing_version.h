@@ -1,4 +1,5 @@
-// ListingVersion: the version of an object store's listing, which is a hash of its entries in any order.
+// ListingVersion: computes the version of a listing in an object store. The version is a hash of the listing's entries
+// that does not depend on their order.
 //
 // Thread-safety: a value type.
 #pragma once
@@ -21,7 +22,7 @@ class ListingVersion {
   }
 
   void add(const FileInfo& entry) {
-    if (is_lock_file_name(entry.name)) return;  // as normalize_listing() does
+    if (is_lock_file_name(entry.name)) return;  // normalize_listing() also omits lock files from cached listings
     uint64_t hash = hash64(entry.name);
     for (const uint64_t field :
          {entry.size, uint64_t{entry.mode}, static_cast<uint64_t>(entry.mtime_ns), static_cast<uint64_t>(entry.kind),

@@ -1,8 +1,8 @@
-// MostUsedQueue: a bounded priority queue of distinct paths. The first is the one that was added most often since it
-// last left the queue, and among equals the latest.
+// MostUsedQueue: a bounded priority queue of distinct paths. take() returns the path that was added most often since it
+// last left the queue. If several paths have that count, it returns the most recently added one.
 //
-// In a full queue, a new path replaces the last one and inherits its count (the Space-Saving algorithm), so that a
-// frequent path gets in however many rare ones there are.
+// If the queue is full, a new path replaces the path with the lowest priority and inherits its count (the Space-Saving
+// algorithm). A frequently added path thus gets into the queue, however many rarely added paths there are.
 // Thread-safety: not synchronized.
 #pragma once
 
@@ -37,7 +37,7 @@ class MostUsedQueue {
     return first;
   }
 
-  // Returns the count of `path`, or 0 if it was not queued.
+  // Removes `path`. Returns its count, or 0 if it was not queued.
   uint64_t erase(const Path& path) {
     const auto removed = ranks_.extract(path);
     if (!removed) return 0;
@@ -46,7 +46,7 @@ class MostUsedQueue {
   }
 
  private:
-  using Rank = std::pair<uint64_t, uint64_t>;  // the count, and the number of the last addition
+  using Rank = std::pair<uint64_t, uint64_t>;  // the path's count, and the value of `additions_` when it was last added
 
   const size_t capacity_;
   std::map<Path, Rank> ranks_;

@@ -8,7 +8,8 @@
 namespace ragfs {
 namespace {
 
-// The objects of which a mutation of the file `target` names at least one.
+// Returns the IDs of the file `target` and of the subtrees at and above it. Any mutation that changes the file names at
+// least one of these objects in the log.
 std::vector<ObjectId> covering_objects(const CachePath& target) {
   std::vector<ObjectId> objects = {target.backend->object_id(target.path, ObjectKind::file)};
   for (PathView above = target.path;; above = above.parent()) {
@@ -23,12 +24,15 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   constexpr int64_t kPollTimeoutMs = 100;
   const CachePath at = mount_.cache_path(path);
   if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
-    // Only the intent of a subtree makes readers bypass the entries below a directory.
+    // For a directory, look only at the intents of subtrees. Other intents do not make readers bypass the entries below
+    // the directory, so the event could not safely be postponed for them.
     const Stamp now = at.view().now();
     const Validity validity = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
     if (validity == Validity::open_intent) return false;
   }
-  // Only a rename replaces the inode. A change in place can keep the version, if it falls in the same clock tick.
+  // Ignore the event if the file was renamed into place and has the version that this process wrote. The version is
+  // trusted only after a rename, which replaces the inode. A change in place can leave the version unchanged, if it
+  // happens within the same clock tick as our write.
   if (renamed_into_place && !is_directory && is_own_write(path)) return true;
   mount_.identity()->own_writes.forget(at.backend->object_id(at.path, ObjectKind::file));
   mark(path, /*with_subtree=*/is_directory);
@@ -49,17 +53,19 @@ std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const Cac
   if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return {};
   std::erase_if(changed, [&](const Path& path) { return is_own_file(path); });
   if (changed.empty()) return {};
-  // A read lease may hide a mutation that has changed the backend, but has not returned yet.
+  // Poll the log even if this process holds a read lease. Otherwise its view could lack a mutation that has already
+  // changed the backend, but has not returned to its caller yet.
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs));
   const EnvelopeInfo& info = entry.envelope.info;
   if (!mount_.identity()->coordinator->learn_all_intents(deadline)) {
     if (info.kind == ObjectKind::file) defer(target, entry);
     return {};
   }
-  // Either the entry or the reply may be the older one.
+  // Look for mutations after both stamps, because either the cached entry or the backend's reply may be the older one.
   for (const Stamp stamp : {stamp_of(info), start}) {
     if (target.check_entry(info.kind, stamp) == Validity::valid) continue;
-    // A mutation inside a subdirectory explains only that child.
+    // A mutation has affected the entry. If the entry is a listing and the mutation was inside a subdirectory, it
+    // explains only the difference of that subdirectory, so the other children may still be outside changes.
     if (info.kind != ObjectKind::listing || !may_pass_recheck(target, stamp)) return {};
     erase_mutated(changed, stamp);
   }
@@ -72,7 +78,8 @@ void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const 
 }
 
 bool OutsideChanges::is_own_file(PathView path) const {
-  // This is the default place of OpenViking's snapshots. Any other is excluded from the cache.
+  // OpenViking stores its snapshots in `.ovgit` by default. If it is configured to store them elsewhere, that place is
+  // excluded from the cache, so the test of serves() below covers it.
   if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
   return is_reserved_path(path) || !mount_.serves(path, ObjectKind::file);
 }
@@ -86,7 +93,8 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   if (ScanListener* const scanner = mount_.cache_path(PathView()).scanner) {
     scanner->report(changed.front(), ObjectKind::subtree, ScanListener::Event::outside_change);
   } else {
-    suspend();  // only a stale read could reveal the next change
+    // Without scans, a further outside change would be found only after a stale read, so suspend at once.
+    suspend();
   }
   if (warn_) warn_(changed.front());
   mount_.counters().add(CacheCounter::outside_change);

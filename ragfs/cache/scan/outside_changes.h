@@ -1,8 +1,12 @@
 // OutsideChanges: handles the changes that other programs have made, or may have made, in the backend of one mount.
 //
-// It appends a mark to the invalidation log, so that this process revalidates the older entries once. An unchanged file
-// is then served without being read again. Paths are relative to the mount.
-// In an exclusive mount, a proven outside change makes all nodes revalidate all their older entries.
+// It appends a *mark* to the invalidation log. The mark makes this process revalidate the affected entries once, if
+// they were cached before the mark. A file whose version is unchanged is then served without being read again.
+//
+// An exclusive mount expects no outside changes. If one is proven there, all nodes (the processes that use the backend)
+// revalidate all their existing entries. If such changes continue, a node is *suspended*: for an hour, it treats the
+// mount as not exclusive. See docs/internals/consistency.md, "Recognizing an outside change".
+// All paths are relative to the mount.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,37 +26,46 @@ class OutsideChanges {
   // `warn`: see MountCacheConfig::on_outside_change.
   OutsideChanges(MountCacheState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
 
-  // Handles an event of a DirectoryWatcher. Returns false, and does nothing, while `path` has an open intent: the event
-  // may belong to that mutation. Reads bypass the cache until then, and the caller must repeat the call.
+  // Handles an event of a DirectoryWatcher. While `path` has an open intent, it does nothing and returns false, because
+  // that running mutation may have caused the event. The caller must then repeat the call later. The delay is safe,
+  // because reads of `path` bypass the cache while the intent is open.
   bool on_event(PathView path, bool is_directory, bool renamed_into_place);
-  // Revalidates everything at and below `path`, and reads the listings above it again.
+  // Makes later reads revalidate every entry at and below `path`, and read the listings above `path` again.
   void require_revalidation(PathView path);
-  // Like require_revalidation(), but trusts that the directories above `path` still exist. In an object store, the
-  // listings above its parent then need no request (listing_recheck.h).
+  // Like require_revalidation(), but assumes that the directories above `path` still exist. In an object store, the
+  // listings above the parent of `path` can then be used again without a request (listing_recheck.h).
   void require_revalidation_of_contents(PathView path);
 
-  // A backend read that began at `start` contradicts `entry` of `target` about `changed`: the file itself, or children
-  // of the listing. Returns those for which no mutation can be the cause, and none unless the mount is meant to be
-  // exclusive. Polls the log.
+  // Decides which differences between the cache and the backend are outside changes. Call it when a backend read that
+  // began at the stamp `start` contradicts `entry`, the cached entry of `target`. `changed` has the paths that differ:
+  // the file itself, or children of the listing.
+  // Polls the log, and returns the paths whose difference no RAGFS mutation can have caused. Returns no paths unless
+  // the mount is meant to be exclusive.
   std::vector<Path> unexplained(const CachePath& target, const CacheHit& entry, Stamp start, std::vector<Path> changed,
                                 Deadline deadline) const;
-  // Removes the paths that a mutation in the view may have created, changed or removed. Does not poll.
+  // Removes from `paths` every path that a RAGFS mutation may have created, changed or removed after `since`. Uses this
+  // process's current view of the log, and does not poll.
   void erase_mutated(std::vector<Path>& paths, Stamp since) const;
-  // True for the files that RAGFS itself writes without the log.
+  // True for the files that RAGFS itself may write without announcing that in the log, such as lock files.
   bool is_own_file(PathView path) const;
-  // Reports the subtrees at `changed` to all nodes, which raise their floors, and warns. Must not be empty.
-  // It does not warn if a write that this node has missed may have changed `entry`.
-  // Otherwise it suspends this node, or leaves that decision to the mount's Scanner.
+  // Reports outside changes of the subtrees at `changed`, which must not be empty, to all nodes. They raise their
+  // floors, and so revalidate their existing entries.
+  // It then warns, and either lets the mount's Scanner decide whether to suspend this node or, without a Scanner,
+  // suspends it at once. It does neither if this node may have missed a RAGFS write since `entry` was filled, because
+  // that write could explain the difference.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
-  // For a file that differs from its unconfirmed `entry`. An earlier report may have covered that change, so it is not
-  // reported again. Unless a mutation explains it, it prolongs a running suspension of this node.
+  // Call it for a file that differs from its `entry`, if that entry is Validity::unconfirmed. The change is not
+  // reported to other nodes, because an earlier report may have covered it. But if this node is suspended, and no RAGFS
+  // mutation explains the difference, the suspension is prolonged.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
-  // For a file that differs from its `entry` while the log cannot be polled. The log decides when it returns.
+  // Call it for a file that differs from its `entry` while the log cannot be polled. The difference is remembered. When
+  // the log answers again, the difference is reported as an outside change unless a mutation explains it.
   void defer(const CachePath& target, const CacheHit& entry) const;
-  // Reports to all nodes if another program has written a file of `page` since `tree_scan`, which must have been
-  // complete. If the log cannot tell who has written it, that only suspends this node.
+  // Looks in `page` for files that another program has written since the tree scan that began at `tree_scan`. That scan
+  // must have listed every key. If there is such a file, suspends this node and reports the change to all nodes. If the
+  // log cannot show whether RAGFS has written the file, it only suspends this node.
   void compare_page(const ReadStart& tree_scan, const KeyPage& page) const;
-  // Makes this node's mounts of the tree work as non-exclusive ones for an hour.
+  // Makes all mounts of this backend in this process work as non-exclusive mounts for the next hour.
   void suspend() const { mount_.identity()->coordinator->outside_changes().prolong(); }
 
  private:

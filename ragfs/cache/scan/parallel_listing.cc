@@ -16,7 +16,9 @@ constexpr size_t kMaxListingFailures = 16;
 constexpr int64_t kPauseAfterFailureMs = 1'000;
 constexpr int64_t kIdleWorkerPollMs = 100;
 
-// The first splits must get past the prefix that all keys share. The later ones keep the workers busy.
+// Limits the splits, because each may waste a request. Each of the first 128 pages allows one split, because many
+// splits are needed to get past a prefix that all keys share. After that, one split per 16 pages keeps the workers
+// busy.
 size_t max_splits(size_t pages) { return std::min<size_t>(pages, 128) + pages / 16; }
 
 // True if incrementing the byte at `index`, and dropping the later ones, yields a key that every store accepts.
@@ -27,7 +29,8 @@ bool may_increment(std::string_view key, size_t index) {
   return byte >= ' ' && byte < '~' && byte != '-' && byte != '.' && byte != '[';  // MinIO rejects "/." and "//"
 }
 
-// The shortest key between `after` and `last`, if it has at most `max_bytes`.
+// Returns a key that is above `after`, below `last` and as short as possible. Returns nullopt if that key would be
+// longer than `max_bytes`.
 std::optional<std::string> shortest_key_between(std::string_view after, std::string_view last, size_t max_bytes) {
   for (size_t index = 0; index < max_bytes; ++index) {
     if (!may_increment(after, index)) continue;
@@ -113,7 +116,8 @@ ParallelListing::RangeRef ParallelListing::find_or_split_range() {
   RangeRef widest = ranges_.end();
   std::string split_key;
   for (RangeRef range = ranges_.begin(); range != ranges_.end(); ++range) {
-    // A longer key would probably lie within the next page.
+    // Limit the split key to the length of the prefix that the keys of the previous page shared. A longer split key
+    // would probably lie within the next page, so the split would gain nothing.
     std::optional<std::string> key = shortest_key_between(range->after, range->last, range->shared_bytes);
     if (!key || (widest != ranges_.end() && key->size() >= split_key.size())) continue;
     widest = range;

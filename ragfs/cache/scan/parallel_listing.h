@@ -1,10 +1,11 @@
 // ParallelListing: lists all keys of a mount once, with several requests at a time, and adds bulk confirmations.
 //
-// Each page starts after the previous one, so a worker needs a range of keys of its own. Their distribution is unknown.
-// An idle worker therefore splits the range of another, at the shortest key that lies ahead of it. For example, if
-// that one has reached "user/17/a.md", it tries "v", "ut", and so on, and finds keys after "user/2". A wrong guess
-// costs one request. The listings of directories that span a split are not confirmed.
-// Bounds: kMaxWorkers and kMaxRequests. A small tree is not split.
+// A request for a page starts after the last key of the previous page, so each worker needs its own range of keys. The
+// distribution of the keys is not known in advance. An idle worker therefore splits the range of a busy worker, at the
+// shortest key that the busy worker has not reached yet. For example, if the busy worker has reached "user/17/a.md",
+// successive splits try "v", "ut", and so on, until the split at "user/2" finds keys. A split that finds no keys costs
+// one request. If the keys of a directory lie on both sides of a split, its listing is not confirmed.
+// Bounds: kMaxWorkers workers and kMaxRequests requests. A small tree is listed by one worker, without splits.
 // Thread-safety: run() is called once. It starts and joins its workers.
 #pragma once
 
@@ -25,17 +26,18 @@ class ParallelListing {
 
   using PageVisitor = std::function<void(const KeyPage&)>;
 
-  // The references must outlive this object. `start` was passed to Confirmations::reset_bulk().
-  // `allowed_workers` says how many workers may send requests at present; it is called from any thread.
-  // If `visitor` is set, it gets the pages, from several threads at once, and nothing is confirmed.
+  // The references must outlive this object. `start` must be the value that was passed to Confirmations::reset_bulk().
+  // `allowed_workers` returns how many workers may send requests at present; it is called from any thread.
+  // If `visitor` is set, nothing is confirmed. The pages are passed to `visitor` instead, from several threads at once.
   ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
                   std::function<size_t()> allowed_workers, PageVisitor visitor = {});
 
-  // Sends at most `max_requests`, which must not exceed kMaxRequests.
-  // Errors: too_large; cancelled if the confirmations are no longer of use; timeout; the lister's.
+  // Lists the keys with at most `max_requests` requests. `max_requests` must not exceed kMaxRequests.
+  // Errors: too_large if the requests or the space for confirmations do not suffice; cancelled if readers could no
+  // longer use the confirmations; timeout; the errors of KeyLister::list_keys().
   Result<void> run(size_t max_requests);
   size_t requests() const;
-  // True if repeating a request soon would not help.
+  // True if the error is unlikely to go away soon, so that an early retry would be useless.
   static bool is_lasting(ErrorCode code) {
     return code == ErrorCode::permission_denied || code == ErrorCode::not_supported;
   }
@@ -45,18 +47,19 @@ class ParallelListing {
   struct Range {
     std::string after;
     std::string last;
-    PageConfirmer confirmer;  // belongs to the worker that has taken the range
-    size_t shared_bytes = 0;  // the length of the prefix that all keys of its previous page had
+    PageConfirmer confirmer;  // used only by the worker that has taken the range
+    size_t shared_bytes = 0;  // the length of the prefix that all keys of the range's previous page had in common
     bool is_taken = false;
   };
   using RangeRef = std::list<Range>::iterator;
 
-  // Lists pages until `max_requests` have been sent by all workers, or until the listing has ended.
+  // Lists pages until all workers together have sent `max_requests` requests, or until the listing has ended.
   void work(size_t worker, size_t max_requests);
   Result<void> check_wanted() const;
-  // Waits for a range that needs a request. Empty if the worker should end.
+  // Waits until this worker may list the next page of some range, and takes that range. Returns nullopt if the worker
+  // should end.
   std::optional<RangeRef> take_range(size_t worker, size_t max_requests);
-  // Returns a range that no worker has, or ranges_.end().
+  // Returns a range that no worker has taken, splitting a taken range if necessary. Returns ranges_.end() if it cannot.
   RangeRef find_or_split_range() RAGFS_REQUIRES(mutex_);
   Result<void> list_page(RangeRef range);
   void end_with(Error error);
@@ -70,7 +73,7 @@ class ParallelListing {
 
   mutable Mutex mutex_;
   CondVar changed_;
-  std::list<Range> ranges_ RAGFS_GUARDED_BY(mutex_);  // together, all keys that remain
+  std::list<Range> ranges_ RAGFS_GUARDED_BY(mutex_);  // together, they cover the keys that are not listed yet
   size_t requests_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t splits_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;

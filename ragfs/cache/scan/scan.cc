@@ -8,7 +8,8 @@
 namespace ragfs {
 namespace {
 
-// read_dir() lists each spelling of a directory, and each encoded name has two.
+// Returns the number of key prefixes (spellings) under which `directory` may be stored, because read_dir() sends a
+// request for each of them. Every name in the path that needs encoding has two spellings, and so doubles the number.
 size_t count_spellings(const KeyLister& lister, PathView directory) {
   constexpr size_t kMaxSpellings = 32;
   size_t spellings = 1;
@@ -59,12 +60,13 @@ std::optional<Scan::PageEnd> Scan::cover_page(const std::string& after, bool exp
   return PageEnd{page->next_after, range != nullptr && range->first == page->next_after};
 }
 
-// Pages are listed in key order, so that they do not overlap and can complete each other's directories. A range that is
-// not among the most used gets a request only if enough remain for those that are.
+// The ranges are listed in key order and not in the order of their use. The pages then do not overlap, and consecutive
+// pages can together confirm the listing of a directory. A range that is not among the most used is listed only if
+// enough requests remain for the most used ranges that follow it.
 void Scan::cover_ranges(size_t max_requests) {
   while (requests_ < max_requests && plan_.next_pending("") != nullptr) {
     const size_t available = max_requests - requests_;
-    // Some requests are left for ranges that have outgrown their page.
+    // Keep an eighth of the requests in reserve, for ranges that have grown and now need more than one page.
     const std::vector<std::string> preferred = plan_.most_used_ranges(available - available / 8);
     PageEnd end;
     for (std::string passed; const auto* const next = plan_.next_pending(passed);) {
@@ -76,7 +78,9 @@ void Scan::cover_ranges(size_t max_requests) {
         passed = last;
         continue;
       }
-      const bool continues = end.is_dense && has_spare && range.scan == 0;  // the key is probably in the next page
+      // A new range of one key (`scan == 0`) that follows a dense page is probably within the next page. In that case,
+      // continue directly after the dense page instead of starting at the key.
+      const bool continues = end.is_dense && has_spare && range.scan == 0;
       const std::string after = continues ? end.key : std::max(end.key, range.after);
       std::optional<PageEnd> covered = cover_page(after, /*explores=*/false, max_requests);
       if (!covered) return;
@@ -130,11 +134,13 @@ void Scan::explore(PathView path, size_t max_requests) {
   };
   const Result<std::string> key = lister_.key_of(path);
   if (!key || plan_.skip_covered(*key) != *key) return;
-  // One page from the start covers a small tree, with all its listings.
+  // First list one page from the start of the tree. If the tree is small, that page confirms all its files and
+  // listings.
   if (max_requests > 1 && !cover("", "\x01")) return;
   for (PathView above = path; !above.is_root(); above = above.parent()) {
     const std::string first = lister_.key_of(above).value_or("");
-    if (!cover(first, first + '0')) return;  // '0' follows '/'
+    // '0' is the character after '/', so all keys below the directory `first` sort before `first + '0'`.
+    if (!cover(first, first + '0')) return;
   }
   cover("", ScanPlan::kAboveAllKeys);
 }

@@ -1,4 +1,6 @@
-// Scan: one pass over the keys of a mount. It sends the listing requests, up to a limit, and confirms the results.
+// Scan: one pass over the keys of a mount. It sends a limited number of listing requests, and records the versions in
+// the replies as confirmations (confirmations.h). ScanPlan says which ranges of keys and which listings are *pending*,
+// that is, still to be listed in this pass.
 //
 // Thread-safety: not thread-safe.
 #pragma once
@@ -18,28 +20,32 @@ class Scan {
   Scan(const Context& ctx, MountCacheState& mount, KeyLister& lister, const CacheClock& clock, ScanPlan& plan)
       : ctx_(ctx), mount_(mount), lister_(lister), clock_(clock), plan_(plan), confirmer_(mount) {}
 
-  // Each of these stops at an error, or when requests() has reached `max_requests`.
-  // Lists the pending ranges. If the requests do not suffice, the most used ranges get them.
+  // Each of the next four methods stops at an error, or when it has reached the limit `max_requests`.
+  //
+  // Lists the pending ranges. If the requests do not suffice for all of them, the most used ranges are preferred.
   void cover_ranges(size_t max_requests);
-  // Lists the pending directories one by one. Their subtrees are too large, or too sparsely cached, for cover_ranges().
+  // Lists each pending directory with its own read_dir(). These are the directories whose listings cover_ranges() has
+  // not confirmed, for example because their subtrees are too large or only a few of their keys are cached.
   void cover_listings(size_t max_requests);
-  // Lists the tree around `path`, the nearest ancestors first, unless `path` has been covered.
+  // Lists the keys around `path`: those at and below it, then those below its parent, and so on up to the root. Does
+  // nothing if this pass has already covered `path`.
   void explore(PathView path, size_t max_requests);
-  // Lists all keys (ParallelListing), with the stamp of `start`. Discards the confirmations of the previous such call.
+  // Lists all keys of the mount (ParallelListing), and confirms them with the stamp of `start`. First discards the
+  // confirmations of the previous cover_tree().
   void cover_tree(const ReadStart& start, size_t max_requests, std::function<size_t()> allowed_workers);
 
   size_t requests() const { return requests_; }
-  // The part of requests() that was for pages without any known entry.
+  // The number of requests, among requests(), whose pages contained no key that is known to be cached.
   size_t speculative_requests() const { return speculative_requests_; }
   const std::optional<Error>& error() const { return error_; }
 
  private:
   struct PageEnd {
     std::string key;
-    bool is_dense = false;  // the cached keys reach the end of the page
+    bool is_dense = false;  // true if the planned range extends to the end of the page, so cached keys may follow
   };
 
-  // Counts a request and takes its stamp. Empty if the scan must end.
+  // Counts a request, and returns the stamp and time at which it starts. Returns nullopt if the scan must end.
   std::optional<ReadStart> begin_request(size_t max_requests);
   void count_requests(size_t count);
   std::optional<PageEnd> cover_page(const std::string& after, bool explores, size_t max_requests);
@@ -53,7 +59,8 @@ class Scan {
   PageConfirmer confirmer_;
   size_t requests_ = 0;
   size_t speculative_requests_ = 0;
-  bool probes_subdirectories_ = false;  // read_dir() needs a request for each, in a store whose pages may omit keys
+  // True if the store's pages may omit keys. In such a store, read_dir() sends a further request for each subdirectory.
+  bool probes_subdirectories_ = false;
   std::optional<Error> error_;
 };
 

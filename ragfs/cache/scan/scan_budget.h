@@ -1,7 +1,8 @@
-// ScanBudget: the listing requests that the scans of one mount may send.
+// ScanBudget: limits the listing requests that the scans of one mount may send.
 //
-// It is a token bucket that holds the requests of one periodic scan. Its overflow fills a reserve for scans of the
-// whole tree. These may overdraw the reserve, because their size is unknown, but cannot starve the periodic scans.
+// It is a token bucket whose capacity is the requests of one periodic scan. Tokens that do not fit into the bucket go
+// to a separate reserve, which pays for scans of the whole tree. A tree scan may make the reserve negative, because its
+// size is not known in advance. It never takes tokens from the bucket, so it cannot starve the periodic scans.
 // Thread-safety: not thread-safe.
 #pragma once
 
@@ -12,7 +13,8 @@ namespace ragfs {
 
 class ScanBudget {
  public:
-  // It starts with twice the capacity, because a new process has yet to find its cached ranges.
+  // The bucket starts with twice its capacity, because a new process needs extra requests to find out which ranges of
+  // keys are cached.
   ScanBudget(size_t capacity, size_t reserve_capacity)
       : capacity_(static_cast<double>(capacity)), reserve_capacity_(static_cast<double>(reserve_capacity)) {}
 
@@ -22,7 +24,7 @@ class ScanBudget {
     reserve_ = std::min(reserve_ + requests - kept, reserve_capacity_);
   }
 
-  // May be negative.
+  // The requests that periodic scans may still send. Negative if they have sent more than the bucket held.
   double tokens() const { return tokens_; }
   void spend(size_t requests) { tokens_ -= static_cast<double>(requests); }
   void drop_initial_surplus() { tokens_ = std::min(tokens_, capacity_); }

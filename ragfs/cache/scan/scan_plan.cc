@@ -17,7 +17,8 @@ void add_uses(ScanPlan::Usage& usage, double uses, int64_t now_ns) {
   usage.is_cached = true;
 }
 
-// Drops a quarter of a full map. Among equal items it drops every fourth, which the pages of the others still cover.
+// If the map is full, drops the least used quarter of its items. Among equally used items, it drops every fourth one
+// instead of a contiguous run, so that the pages of the remaining neighbors still cover the dropped keys.
 template <typename Map>
 void make_room_in_plan(Map& items) {
   if (items.size() < ScanPlan::kMaxItems) return;
@@ -55,7 +56,7 @@ std::string key_before(std::string key) {
   const auto last = static_cast<unsigned char>(key.back());
   while (key.size() > 1 && (static_cast<unsigned char>(key.back()) & 0xC0) == 0x80) key.pop_back();
   key.pop_back();
-  // '/' precedes '0', but could form "//", which MinIO rejects.
+  // Use '.' as the character before '0'. The direct predecessor is '/', which could form "//", and MinIO rejects that.
   if (last > ' ' && last < 0x80) key += last == '0' ? '.' : static_cast<char>(last - 1);
   key += last > ' ' ? "~" : "";
   return key;
@@ -79,7 +80,8 @@ void ScanPlan::add_listing(const Path& directory, double uses, int64_t now_ns) {
 
 void ScanPlan::begin_scan(int64_t now_ns) {
   ++scan_;
-  // Hits since the previous scan are unknown until this one has replaced their confirmations.
+  // Measure the idle time up to the start of the previous scan, and not up to now. Later hits are not known yet,
+  // because a scan learns of a hit only when it replaces the confirmation that has served the hit.
   age_plan_items(ranges_, began_ns_);
   age_plan_items(listings_, began_ns_);
   began_ns_ = now_ns;
@@ -92,11 +94,12 @@ const std::pair<const std::string, ScanPlan::Range>* ScanPlan::cover_page(const 
   std::string last;
   for (auto it = ranges_.upper_bound(after); it != ranges_.end() && it->second.after < end; it = ranges_.erase(it)) {
     Range& range = it->second;
-    if (range.after < after && range.scan != 0) ranges_.emplace(after, range);  // its part before the page
+    // If the range begins before the page, keep that first part as a separate range.
+    if (range.after < after && range.scan != 0) ranges_.emplace(after, range);
     merged.used_at_ns = std::max(merged.used_at_ns, range.used_at_ns);
     merged.is_cached = merged.is_cached || range.is_cached;
     last = std::min(it->first, end);
-    if (it->first > end) {  // new keys have pushed its end into the next page
+    if (it->first > end) {  // the range ends beyond this page, because keys were created in it
       merged.uses = std::max(merged.uses, range.uses);
       range.after = end;
       break;
@@ -104,8 +107,9 @@ const std::pair<const std::string, ScanPlan::Range>* ScanPlan::cover_page(const 
     merged.uses += range.uses;
   }
   if (last.empty() && !explores) return nullptr;
-  // A range that nearly fills its page is extended, so that the next page continues it and completes its directories.
-  // Extending every range would add a page whenever a key is created.
+  // If the merged range reaches into the last quarter of the page, extend it to the end of the page. The next page can
+  // then continue without a gap, and confirm the directories that span both pages. Shorter ranges are not extended,
+  // because a range that fills its page needs a second page as soon as one key is created in it.
   if (explores || page.keys.empty() || last >= page.keys[page.keys.size() * 3 / 4].key) last = end;
   if (uses > 0) add_uses(merged, static_cast<double>(uses), now_ns);
   return &*ranges_.insert_or_assign(std::move(last), std::move(merged)).first;
@@ -128,8 +132,8 @@ std::string ScanPlan::skip_covered(std::string after) const {
   return after;
 }
 
-// The uses of a single key cannot be compared with those of a page, because its page may hold many more such keys.
-// Single keys therefore get a share of their own.
+// Ranges of a single key, which no scan has covered yet, get their own share of `count`. Their uses cannot be compared
+// with those of a whole page, because the page around a single key may contain many more keys that are in use.
 std::vector<std::string> ScanPlan::most_used_ranges(size_t count) const {
   const auto pending = pending_by_uses(ranges_, scan_);
   const auto used_pages = static_cast<size_t>(std::ranges::count_if(

@@ -12,19 +12,24 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
-constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;  // LeaseRenewer continues for a minute
+// The scanner asks for the epoch lease this often. After each call, LeaseRenewer keeps renewing it for a minute.
+constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
-constexpr size_t kMaxScanRequests = 2'000;  // their confirmations fit in Confirmations::kMaxSlots
+constexpr size_t kMaxScanRequests = 2'000;  // the confirmations of this many pages fit in Confirmations::kMaxSlots
 constexpr int64_t kTreeScanTimeoutNs = 60 * kNsPerMinute;
 constexpr int64_t kTreeScanPauseNs = 10 * kNsPerSec;
 constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
-constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;  // includes a write of a program that runs once a minute
-// The highest price of saving one wait. In S3, it equals that of 25 version checks.
+// The pause between the two listings after an outside change. It is just over a minute, so that a program that runs
+// once a minute writes during the pause.
+constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;
+// A tree scan may send at most this many requests per cached entry, because it saves each entry only one version check.
+// In S3, two listing requests cost as much as 25 version checks.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
-// The last quarter of `revalidate_ms` is for scans that take longer than the previous one, and for a retry.
+// Scans repeat after three quarters of `revalidate_ms`. The last quarter leaves time for a scan that takes longer than
+// the previous one, or for a retry, before the entries need revalidation.
 int64_t scan_period_ns(const MountCacheConfig& config) {
   return std::max(config.revalidate_ms * kNsPerMs / 4 * 3, kMinScanPeriodNs);
 }
@@ -68,7 +73,8 @@ void Scanner::report(PathView path, ObjectKind kind, Event event) {
   if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
   if (!task_.has_thread()) {
     next_scan_ns_ = clock_.now_ns() + period_ns_;
-    (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));  // or the next call tries again
+    // If the thread cannot be started, the next report() tries again.
+    (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));
   }
   if (is_urgent || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
@@ -115,7 +121,7 @@ void Scanner::step(const std::vector<Report>& reports) {
   const CachePath root = mount_.cache_path(PathView());
   if (tree_scan_.time_ns != 0 && mount_.ages().is_expired(tree_scan_.time_ns)) {
     tree_scan_ = {};
-    root.confirmations->reset_bulk({});  // releases their memory
+    root.confirmations->reset_bulk({});  // releases the memory of the expired confirmations
   }
   if (!is_exclusive) needs_follow_up_ = false;
   if (needs_follow_up_) return follow_up_outside_change();
@@ -129,7 +135,7 @@ void Scanner::step(const std::vector<Report>& reports) {
   if (start.stamp.epoch == 0) return;
   if (is_exclusive) return scan_tree(start);
   if (scanned_at_.epoch == 0) scanned_at_ = start.stamp;
-  // A rise of the floor voids all confirmations.
+  // Also scan ahead of time if the floor has risen, because that makes all earlier confirmations unusable.
   if (is_time || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
     scanned_at_ = start.stamp;
     scan_plan();
@@ -150,7 +156,7 @@ bool Scanner::is_tree_confirmed() const {
   return root == Validity::valid || root == Validity::open_intent;
 }
 
-// Use is derived from the counters, so that a hit has nothing to report.
+// Derives from the mount's counters whether the mount is in use, so that a cache hit does not have to call the scanner.
 void Scanner::update_use(bool was_read, int64_t now_ns) {
   using enum CacheCounter;
   uint64_t lookups = 0;
@@ -222,7 +228,8 @@ void Scanner::scan_tree(const ReadStart& start) {
   failures_ = 0;
   tree_scan_ = start;
   if (!error) tree_covered_at_ns_ = clock_.now_ns();
-  // A scan that was cut short is repeated only if it can get much further.
+  // If the tree was too large for this scan, repeat the scan only when it may send 1.5 times as many requests (or
+  // kMaxRequests). Otherwise it would not get much further.
   tree_requests_ = error ? std::min(scan.requests() * 3 / 2, kMaxRequests) : scan.requests();
   const bool has_few_entries = scan.requests() == allowed && allowed < kMaxRequests;
   if (!error || has_few_entries) return set_warning("");
@@ -239,7 +246,8 @@ void Scanner::follow_up_outside_change() {
   if (!is_tree_confirmed() && budget_.has_reserve() && failures_ == 0) {
     if (start.time_ns < next_scan_ns_) return;
     scan_tree(start);
-    if (root.check_subtrees(start.stamp) == Validity::unconfirmed) return;  // the floor has risen again
+    // If the floor has risen again during the scan, its confirmations are unusable, so a later step scans again.
+    if (root.check_subtrees(start.stamp) == Validity::unconfirmed) return;
   }
   const bool can_compare = is_tree_confirmed() && tree_covered_at_ns_.has_value();
   if (can_compare && clock_.now_ns() < *tree_covered_at_ns_ + kFollowUpPauseNs) return;
@@ -260,7 +268,8 @@ void Scanner::compare_with_tree_scan() {
 
 size_t Scanner::allowed_workers() const {
   if (lister_->is_throttled()) return 0;
-  // Each waiting read takes the place of a worker. One remains, because the scan ends the version checks.
+  // Allow one worker less for each read that is waiting for the backend, so that the scan does not slow down the
+  // readers. Always keep one worker, because only the scan's progress spares the readers further version checks.
   size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
   const int64_t now_ns = clock_.now_ns();
   for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {
@@ -303,7 +312,8 @@ void Scanner::scan_plan() {
   }
 }
 
-// Takes half of the requests that the next scan will not need, and leaves the rest for other parts of the tree.
+// Lists the keys around `path`. It uses at most half of the requests that the next periodic scan will not need, so that
+// some remain for exploring other parts of the tree.
 void Scanner::explore(PathView path) {
   const double shortfall = static_cast<double>(needed_requests_) - requests_in(next_scan_ns_ - clock_.now_ns());
   const double spare = budget_.tokens() - std::max(shortfall, 0.0);
@@ -312,7 +322,8 @@ void Scanner::explore(PathView path) {
   Scan scan(ctx, mount_, *lister_, clock_, plan_);
   scan.explore(path, static_cast<size_t>((spare + 1) / 2));
   budget_.spend(scan.requests());
-  explored_requests_ += scan.error() ? kMaxScanRequests : scan.requests();  // after an error, wait for the next scan
+  // After an error, count the maximum, which stops all exploring until the next periodic scan.
+  explored_requests_ += scan.error() ? kMaxScanRequests : scan.requests();
 }
 
 }  // namespace ragfs

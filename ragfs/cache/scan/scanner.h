@@ -1,16 +1,19 @@
 // Scanner: revalidates the cached entries of an object store in the background (docs/internals/consistency.md,
 // "Scans").
 //
-// Readers report the entries that need revalidation, for whichever reason, and one thread confirms them with a Scan.
-// The mount's mode decides only what it lists, and for how long the confirmations last (AgePolicy):
+// Readers report every entry that needs revalidation. One thread then lists keys with a Scan, which confirms the
+// entries whose versions are unchanged. Which keys it lists, and how long the confirmations last (AgePolicy), depends
+// on the mount:
 //
-// - Exclusive: the whole tree, when a reader needs it. That lasts for a day, or until the floor rises.
-//   After this node has found an outside change, it lists the tree twice, a minute apart. The mount stays exclusive
-//   only if these listings show that the other program has stopped writing.
-// - Otherwise: the cached ranges (ScanPlan), before they are due, for as long as the mount is in use. The thread also
-//   keeps the epoch lease, and lists the surroundings of an entry that the plan has missed.
+// - In an exclusive mount, the thread lists the whole tree (a *tree scan*) when a reader has had to revalidate an
+//   entry. These confirmations last for a day, or until the floor rises. After this process has found an outside
+//   change, the thread lists the tree twice, a minute apart. The mount stays exclusive only if the two listings show
+//   that the other program has stopped writing.
+// - In other mounts, the thread periodically lists the cached ranges of keys (ScanPlan), before their entries need
+//   revalidation. It does so for as long as the mount is in use, and meanwhile keeps the epoch lease renewed. If a
+//   reader reports an entry outside the planned ranges, the thread also lists the keys around that entry.
 //
-// Bounds: ScanBudget limits the requests. Reports are dropped while kMaxReports are queued.
+// Bounds: ScanBudget limits the requests. New reports are dropped while kMaxReports are queued.
 // Thread-safety: all methods may be called from any thread. Only the destructor waits for a scan.
 #pragma once
 
@@ -39,11 +42,11 @@ class Scanner final : public ScanListener {
   // A mount is in use for this long after a read.
   static constexpr int64_t kInUseMs = 15 * 60'000;
 
-  // The most requests of one scan. 0 if the mount does not scan.
+  // Returns the maximum number of requests of one periodic scan, or 0 if the mount does not scan.
   static size_t max_requests(const MountCacheConfig& config);
 
-  // The references must outlive this object. `active_scanners` counts the mounts in use, which share the budget
-  // equally.
+  // The references must outlive this object. `active_scanners` is shared by the scanners of all mounts, and counts
+  // those whose mount is in use. Each of them gets an equal share of `scan_requests_per_minute`.
   Scanner(MountCacheState& mount, const CacheClock& clock, const FillCoordinator& fills, const MountCacheConfig& config,
           std::atomic<int>& active_scanners);
   ~Scanner() override;
@@ -52,7 +55,8 @@ class Scanner final : public ScanListener {
   void report(PathView path, ObjectKind kind, Event event) override;
   // Interrupts a running scan, and starts no further one.
   void stop() { task_.request_stop(); }
-  // Why the last scan was incomplete and what to do, or "". Names no server or path.
+  // Returns a message that says why the last scan was incomplete and what the operator can do, or "" if there is no
+  // problem. The message names no server and no path.
   std::string warning() const;
 
  private:
@@ -69,17 +73,21 @@ class Scanner final : public ScanListener {
   void add_to_plan(const Report& report, int64_t now_ns);
   void update_use(bool was_read, int64_t now_ns);
   double requests_in(int64_t duration_ns) const;
-  // True after a tree scan, until the floor or a commit of the root voids its confirmations.
+  // True if the confirmations of the last tree scan are still usable. They become unusable when the floor rises, or
+  // when a commit covers the whole tree.
   bool is_tree_confirmed() const;
   void scan_tree(const ReadStart& start);
-  // Takes the next step after Event::outside_change.
+  // Takes the next step of the reaction to Event::outside_change: scans the tree, waits for a minute, and then calls
+  // compare_with_tree_scan(). Suspends the mount's exclusive mode if the tree cannot be scanned completely.
   void follow_up_outside_change();
-  // Lists the tree again. Suspends the mount if that fails, or if another program has written since the last tree scan.
+  // Lists the tree again. Suspends the mount's exclusive mode (OutsideChanges::suspend()) if the listing fails, or if
+  // it shows that another program has written since the last tree scan.
   void compare_with_tree_scan();
   size_t allowed_workers() const;
   void scan_plan();
   void explore(PathView path);
-  // Sets the warning and the time of the next attempt. Returns the pause until then.
+  // Handles a failed scan: sets the warning and the time of the next attempt. Returns the pause until that attempt, in
+  // nanoseconds.
   int64_t back_off(const Error& error, int64_t max_pause_ns);
   Context scan_context(int64_t timeout_ns) const;
   void set_warning(std::string warning);
@@ -94,30 +102,31 @@ class Scanner final : public ScanListener {
   const size_t max_requests_;
   const int64_t period_ns_;
   std::atomic<int>& active_scanners_;
-  // A ring with the estimated ends of the readers' latest version checks.
+  // A ring buffer with the estimated end times of the latest version checks that readers have sent. allowed_workers()
+  // uses it to estimate how many readers are waiting for the backend.
   std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
   std::atomic<size_t> checks_{0};
-  std::atomic<bool> needs_follow_up_{false};  // of an outside change
+  std::atomic<bool> needs_follow_up_{false};  // an outside change was found; see follow_up_outside_change()
 
-  // Used by the thread only.
+  // Only the scanner's thread uses the members from here to `mutex_`.
   ScanPlan plan_;
-  bool was_exclusive_ = false;  // at the last step
+  bool was_exclusive_ = false;  // whether the mount was exclusive in the previous step()
   bool is_in_use_ = false;
-  uint64_t lookups_ = 0;  // the mount's hits and misses
+  uint64_t lookups_ = 0;  // the sum of the mount's hits and misses at the previous step()
   int64_t in_use_until_ns_ = 0;
   int64_t lease_kept_at_ns_ = 0;
   ScanBudget budget_;
   int64_t refilled_at_ns_;
-  int64_t next_scan_ns_ = 0;                   // report() sets it before it starts the thread
-  int64_t failures_ = 0;                       // of consecutive scans
-  bool wants_tree_scan_ = false;               // a reader has asked for one, which may have to wait for the budget
-  ReadStart tree_scan_;                        // of the last one; without a stamp if that has failed
-  std::optional<int64_t> tree_covered_at_ns_;  // its end, if it has listed every key
-  size_t tree_requests_ = 1;                   // that the next one will need, judging from the last one
-  Stamp scanned_at_;                           // of the oldest page that the plan counts as covered
-  size_t needed_requests_ = 0;                 // by the next scan, judging from the last one
-  size_t listing_requests_ = 0;                // the part of those for single directories
-  size_t explored_requests_ = 0;               // since the last scan
+  int64_t next_scan_ns_ = 0;      // report() sets the first value, before it starts the thread
+  int64_t failures_ = 0;          // the number of consecutive scans that have failed
+  bool wants_tree_scan_ = false;  // a reader needs a tree scan, which may have to wait for the budget
+  ReadStart tree_scan_;           // the start of the last tree scan; it has no stamp if that scan has failed
+  std::optional<int64_t> tree_covered_at_ns_;  // the end of the last tree scan, if it has listed every key
+  size_t tree_requests_ = 1;                   // the requests that the next tree scan is expected to need
+  Stamp scanned_at_;                           // the stamp of the oldest page that the plan counts as covered
+  size_t needed_requests_ = 0;                 // the requests that the next periodic scan is expected to need
+  size_t listing_requests_ = 0;                // the part of `needed_requests_` that is for cover_listings()
+  size_t explored_requests_ = 0;               // the requests that explore() has sent since the last periodic scan
 
   mutable Mutex mutex_;
   std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);

@@ -1,7 +1,8 @@
 // TurnQueue: a bounded FIFO queue of distinct paths, in which every path that is added repeatedly gets a turn.
 //
-// If a full queue gave each free place to the next caller, the first paths of each scan would get all of them.
-// It admits paths in the cyclic order of their hashes instead, and remembers only the next few of that order.
+// Suppose that a full queue gave each free place to the next path that is added. Every scan adds its paths in the same
+// order, so the first paths of each scan would get all places. Instead, the paths that do not fit are admitted in the
+// cyclic order of their hashes. Only the next kMaxWaiting paths of that order are remembered.
 // Thread-safety: not synchronized.
 #pragma once
 
@@ -32,7 +33,8 @@ class TurnQueue {
     waiting_.emplace(std::hash<std::string_view>()(path.text()), std::move(owned));
     if (waiting_.size() <= kMaxWaiting) return;
     const auto next = next_waiting();
-    waiting_.erase(std::prev(next == waiting_.begin() ? waiting_.end() : next));  // the last in the cycle
+    // Too many paths are waiting. Forget the path whose turn would come last.
+    waiting_.erase(std::prev(next == waiting_.begin() ? waiting_.end() : next));
   }
 
   // Removes and returns the oldest path.
@@ -64,7 +66,7 @@ class TurnQueue {
   const size_t capacity_;
   std::set<Path> paths_;
   std::deque<std::set<Path>::iterator> queue_;  // all of paths_, the oldest first
-  std::map<size_t, Path> waiting_;              // by hash
+  std::map<size_t, Path> waiting_;              // the paths that did not fit into the queue, by their hashes
   size_t admitted_hash_ = 0;
 };
 

@@ -13,7 +13,8 @@
 namespace ragfs {
 namespace {
 
-// Counts a directory that cannot be listed, and lets the walk go on without it.
+// The source of listings for the verification's walk. If a directory cannot be listed, it counts the directory as
+// unreadable and reports it as not found, so that the walk continues without it.
 class VerifiedListings final : public WalkSource {
  public:
   VerifiedListings(FileSystem& backend, const Context& context, VerifyReport& report)
@@ -51,10 +52,11 @@ Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, Ob
   return pack_listing(entries);
 }
 
-// A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
-// mutation may explain it.
+// A difference counts as a mismatch only if the same entry is valid both before and after the backend read. Otherwise a
+// concurrent mutation may have caused the difference.
 bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
-  // Each lookup has its own CachePath, so that the second one sees the mutations of other processes in between.
+  // Each lookup uses a new CachePath, so that the second lookup sees the mutations that other processes have made since
+  // the first.
   const auto look_up = [&] {
     LookupResult found = reader_.lookup(mount_.cache_path(path), kind, ctx.deadline);
     const bool is_due = found.unconfirmed && found.unconfirmed->validity == Validity::revalidate_before_serving;
@@ -63,7 +65,8 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   const std::optional<CacheHit> before = look_up();
   if (!before) return true;
   ++report.objects;
-  // Blocks are used only for the version in the file's entry, so a large file need not be downloaded.
+  // For a large file, compare only the version, and do not download the content. That is enough, because cached blocks
+  // are used only if they have the version in the file's entry.
   const std::string_view cached = before->has_content() ? before->envelope.payload : before->envelope.info.version;
   const Result<std::string> expected =
       before->has_content() ? read_backend(ctx, path, kind) : Result<std::string>(mount_.backend().version(ctx, path));
@@ -102,7 +105,8 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
 Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report,
                                       std::optional<PathView> after) {
   constexpr int64_t kMinStepNs = kNsPerSec;
-  constexpr int64_t kStepPerResumption = 10;  // each step first walks to `after`
+  // Each step must first walk to `after` again. It then works at least this many times as long as that walk took.
+  constexpr int64_t kStepPerResumption = 10;
   const int64_t began_ns = Clock::system().monotonic_ns();
   const PathView done = after.value_or(PathView());
   const auto is_new = [&](PathView visited) { return done.is_root() || is_walked_before(done.text(), visited.text()); };
@@ -117,7 +121,8 @@ Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyR
     if (is_new(dir)) batch.push_back({Path(dir), ObjectKind::listing});
     return {};
   };
-  rules.on_unreadable = [](PathView) {};  // a path that is too long has no entry
+  // Ignore a path that is too long to be walked, because it cannot have a cached entry.
+  rules.on_unreadable = [](PathView) {};
   VerifiedListings listings(mount_.backend(), ctx, report);
   const Result<void> walked = walk(listings, path, rules, [&](const WalkItem& item) -> Result<bool> {
     const ObjectKind kind = item.info->is_dir() ? ObjectKind::listing : ObjectKind::file;

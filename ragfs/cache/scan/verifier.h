@@ -21,9 +21,10 @@ class Verifier {
   Verifier(MountCacheState& mount, CacheReader& reader, WritePath& writes)
       : mount_(mount), reader_(reader), writes_(writes) {}
 
-  // Verifies everything at and below `path`, and adds to `report`.
-  // Errors: not_found, timeout (the report is partial), those of WritePath::invalidate().
-  // With `after`, it makes one step of about a second, which begins after that path; "/" begins the first one.
+  // Verifies all cached entries at and below `path`, and adds the counts to `report`.
+  // With `after`, it does only one step of about a second, which continues after that path. Pass "/" for the first
+  // step, and then VerifyReport::next until that is empty.
+  // Errors: not_found, timeout (the report is partial), and those of WritePath::invalidate().
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {});
 
  private:
@@ -33,11 +34,12 @@ class Verifier {
   };
 
   Result<void> verify_subtree(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after);
-  // Verifies the entries concurrently, and invalidates the directories of those that differ.
+  // Verifies the entries concurrently. For each entry that differs, invalidates a directory's subtree: that of the
+  // file's parent, or that of the listing itself.
   Result<void> verify_batch(const Context& ctx, const std::vector<Entry>& entries, VerifyReport& report);
-  // False if the entry differs from the backend.
+  // Compares the cached entry of `path`, if there is one, with the backend. Returns false if they differ.
   bool verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report);
-  // The payload that a fill would store now.
+  // Reads the file or listing from the backend, and returns the payload that a fill would store now.
   Result<std::string> read_backend(const Context& ctx, PathView path, ObjectKind kind);
 
   MountCacheState& mount_;

@@ -16,8 +16,8 @@ struct VerifyReport {
   uint64_t objects = 0;                       // cached entries found
   uint64_t unreadable = 0;                    // entries whose backend path could not be read
   uint64_t mismatches = 0;                    // entries that differ from the backend
-  std::vector<std::string> mismatched_paths;  // the first kMaxPaths of those
-  std::string next;                           // where the next step continues; empty after the last one
+  std::vector<std::string> mismatched_paths;  // the paths of the first kMaxPaths mismatches
+  std::string next;                           // the path after which the next step continues; empty after the last step
 };
 
 }  // namespace ragfs

@@ -1,5 +1,5 @@
-// CacheCounters: the event counters of the cache. Each mount and each CacheCore has one instance. Mounts count
-// the events up to kLastMountCounter, and the CacheCore counts the others.
+// CacheCounters: the event counters of the cache. Each mount and each CacheCore has one instance. A mount counts the
+// events up to and including kLastMountCounter, in the order of the enum. The CacheCore counts the later ones.
 //
 // The names follow the cache RFC; /metrics adds the prefix "ragfs_cache_" (docs/reference/metrics.md).
 // Thread-safety: all methods may be called from any thread. add() is one uncontended atomic addition.
@@ -25,24 +25,24 @@ enum class CacheCounter : uint8_t {
   prefetch_triggered,  // triggers (reads that predict further reads) that started a prefetch
   prefetch_filled,     // entries that were prefetched
   prefetch_hit,        // prefetched entries that were then read
-  prefetch_waste,      // prefetched entries that were evicted, changed or timed out unread
-  prefetch_dropped,    // tasks dropped: full queue, exhausted byte budget, or shutdown
-  prefetch_cooldown,   // triggers skipped during their cooldown
+  prefetch_waste,      // prefetched entries that were evicted or changed before any read, or unread for too long
+  prefetch_dropped,    // prefetch tasks dropped because of a full queue, an exhausted byte budget or a shutdown
+  prefetch_cooldown,   // triggers skipped because the same trigger had occurred shortly before
   prefetch_throttled,  // triggers skipped because the read rate was high
   prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
   prefetch_failed,     // failed backend reads of prefetches
   scan_requests,       // listing requests of scans
   background_check,    // entries that were compared with the backend after they had been served
-  outside_change,      // changes of other programs that were found in an exclusive mount
-  bypass,              // calls that skipped the cache: by policy, on request, or because it is off
-  stale_record,        // entries rejected by a path record
-  stale_generation,    // entries rejected by a subtree record
+  outside_change,      // changes by other programs that were found in an exclusive mount
+  bypass,              // calls that skipped the cache: by policy, on request, or because the cache is off
+  stale_record,        // entries rejected because the log has a later commit of their own path
+  stale_generation,    // entries rejected because the log has a later commit of a subtree that contains them
   stale_epoch,         // entries that the log could not confirm, such as those of an earlier run
   expired,             // entries past their expiry time
   mutation_running,    // entries rejected because a mutation was running
   damaged,             // entries dropped because they were corrupt or belonged to another path
   fill,                // entries stored after a miss
-  // Fills skipped because a mutation came between the read and the put.
+  // Fills that stored nothing, because a mutation of the path came between the backend read and the put.
   inflight_fill_aborted_by_mutation,
   fill_failed,              // fills that the provider did not store
   set,                      // successful write-through puts
@@ -50,13 +50,16 @@ enum class CacheCounter : uint8_t {
   invalidation,             // entries invalidated by mutations
   delete_,                  // deletes confirmed at the first attempt
   delete_failed,            // failed deletes, queued for a retry
-  subtree_generation_bump,  // commits of subtree mutations, which replace the RFC's "generations"
+  subtree_generation_bump,  // commits of subtree mutations; the cache RFC increments a "generation" instead
   subtree_generation_bump_failed,
   new_epoch,
-  revalidated,          // entries whose version the backend confirmed
-  revalidate_failed,    // entries whose version differed or was unknown
-  direct_read_timeout,  // reads outside single-flight that timed out: `max_direct_reads` others were running
-  // Failed deletes that did not fit in the InvalidationWorker's queue. Lookups still reject their entries.
+  revalidated,        // entries whose version the backend confirmed
+  revalidate_failed,  // entries whose version differed or was unknown
+  // Reads that could not share another caller's backend read (single-flight), and timed out while they waited for one
+  // of the `max_direct_reads` places for such reads.
+  direct_read_timeout,
+  // Failed deletes that did not fit in the InvalidationWorker's retry queue. Their entries stay in the provider, but
+  // are not served, because lookups validate every entry.
   retry_queue_overflow,
   cache_not_updated,  // mutations that changed the backend but returned ErrorCode::cache_not_updated (strict mode)
 };

@@ -25,7 +25,7 @@ namespace ragfs {
 struct HotKey {
   std::string path;  // relative to the backend's root
   ObjectKind kind = ObjectKind::file;
-  uint64_t reads = 0;  // an estimate, with decay
+  uint64_t reads = 0;  // the estimated number of reads; it is halved periodically
   friend bool operator==(const HotKey&, const HotKey&) = default;
 };
 
@@ -36,9 +36,10 @@ class HotKeys {
 
   HotKeys();
 
-  // Returns the weight with which to record this read, or 0 to skip it. The first kUnsampledReads are all recorded, so
-  // that light traffic is counted exactly. After that, each thread records one read of every kSampleOneIn. Its
-  // position in that block varies, because a fixed one would always hit the same file of a loop.
+  // Decides whether a read is recorded. Returns the number of reads that it stands for (its weight), or 0 to skip it.
+  // The first kUnsampledReads reads are all recorded, so that light traffic is counted exactly. After that, each thread
+  // records one read in every block of kSampleOneIn reads. The position within the block varies, because a fixed
+  // position could select the same file every time if a program reads its files in a loop.
   uint64_t sample() const noexcept {
     if (recorded_.load(std::memory_order_relaxed) < kUnsampledReads) return 1;
     thread_local uint32_t reads = 0;
@@ -48,9 +49,9 @@ class HotKeys {
     return reads % kSampleOneIn == position ? kSampleOneIn : 0;
   }
   void record(PathView path, ObjectKind kind, uint64_t reads);  // `reads` is the weight from sample()
-  // The hottest keys at and below `path`, hottest first.
+  // Returns up to `max_keys` of the most frequently read keys at and below `path`, the most frequent first.
   std::vector<HotKey> top(PathView path, size_t max_keys) const;
-  // The same for the scope that contains `path`.
+  // Like top(), but for all keys of the scope that contains `path`.
   std::vector<HotKey> of_scope(PathView path, size_t max_keys) const;
   size_t scopes() const;
 
@@ -71,7 +72,8 @@ class HotKeys {
   void decay() RAGFS_REQUIRES(mutex_);
   Scope& scope_of(PathView path) RAGFS_REQUIRES(mutex_);
 
-  // Every read loads it, so it has its own cache line. Writes stop when it reaches kUnsampledReads.
+  // Counts the recorded reads, up to kUnsampledReads, and is not written after that. Every cache read loads it, so it
+  // has its own cache line.
   alignas(64) std::atomic<uint32_t> recorded_{0};
   alignas(64) mutable Mutex mutex_;
   const std::unique_ptr<std::array<Row, kRows>> sketch_;  // guarded by mutex_

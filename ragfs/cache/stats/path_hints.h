@@ -1,7 +1,8 @@
-// PathHints: a fixed-size table of small numbers by the hash of a path.
+// PathHints: a fixed-size table that maps the hash of a path to a small number, called a hint.
 //
-// The heuristics of reads, walks and prefetch keep their state in it, each under different keys.
-// A key may replace another one at any time, and concurrent updates may be lost. Results must not depend on a hint.
+// The heuristics of reads, tree walks and prefetching share the table for their state, and each uses different keys. A
+// hint can be lost at any time, because another key may take its slot, or a concurrent update may overwrite it. A hint
+// may therefore affect only the speed of an operation, and never its result.
 // Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
 
@@ -24,7 +25,8 @@ class PathHints {
 
  private:
   uint64_t load(size_t index) const noexcept { return slots_[index].load(std::memory_order_relaxed); }
-  // A key has two adjacent slots. With one, two of only 200 keys would often keep replacing each other.
+  // Returns the slot for `key`. Each key may use either of two adjacent slots. If each key had only one slot, then even
+  // among 200 keys, two would often share a slot and keep replacing each other.
   size_t index_for(uint64_t key) const noexcept {
     const size_t first = key % kSlots;
     const size_t second = first ^ 1;
@@ -34,7 +36,7 @@ class PathHints {
   }
 
   static constexpr size_t kSlots = size_t{1} << 15;    // 256 KiB
-  std::array<std::atomic<uint64_t>, kSlots> slots_{};  // {high half of the key : 32 | value : 32}
+  std::array<std::atomic<uint64_t>, kSlots> slots_{};  // bits 63-32: the high half of the key; bits 31-0: the value
 };
 
 }  // namespace ragfs

@@ -81,7 +81,7 @@ void CallSlots::work() {
     try {
       task->call();
     } catch (const std::exception&) {
-      // Out of memory. The caller finds no result.
+      // The call ran out of memory. It has stored no result, which the caller treats as a failure.
     }
     const MutexLock lock(mutex_);
     std::erase(abandoned_, task);

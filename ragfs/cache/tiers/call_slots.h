@@ -1,7 +1,8 @@
-// CallSlots: limits the concurrent calls to a remote provider, and runs those that their callers may abandon.
+// CallSlots: limits the concurrent calls to a remote provider. Each running call holds one *slot*. It can also run a
+// call on a separate thread, so that the caller can *abandon* the call: stop waiting for it while it continues.
 //
-// An abandoned call keeps its slot until it returns, so the limit also bounds these calls, their threads and their
-// copies of the arguments. The destructor waits for them.
+// An abandoned call keeps its slot until it returns. The limit therefore also bounds the number of abandoned calls,
+// their threads and their copies of the arguments. The destructor waits for the abandoned calls.
 // Thread-safety: all methods may be called from any thread. No lock is held during a call.
 #pragma once
 
@@ -26,16 +27,18 @@ class CallSlots {
 
   enum class Outcome : uint8_t {
     returned,
-    abandoned,    // the call continues
+    abandoned,    // the caller has stopped waiting, but the call is still running
     not_started,  // there was no slot or no thread
   };
 
   explicit CallSlots(uint32_t limit);
 
-  // For a call on the caller's thread. Returns nullptr if no slot has become free by `deadline`.
+  // Takes a slot for a call that runs on the caller's thread. Destroying the result frees the slot. Returns nullptr if
+  // no slot has become free by `deadline`.
   Slot acquire(Deadline deadline);
-  // Runs `call` on another thread, and waits for it until `deadline`. `call` must own its arguments and results.
-  // Does not wait for a slot if abandoned calls hold all of them. `key_hash` is for has_abandoned().
+  // Runs `call` on another thread, and waits for it until `deadline`. `call` must own its arguments and results,
+  // because it may outlive the caller. If abandoned calls hold all slots, returns `not_started` without waiting for a
+  // slot. While the call is abandoned, has_abandoned() returns true for `key_hash`.
   Outcome run(std::function<void()> call, std::optional<uint64_t> key_hash, Deadline deadline);
   bool has_abandoned(uint64_t key_hash) const;
   // Waits for the calls that have been abandoned so far.

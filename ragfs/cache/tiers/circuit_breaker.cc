@@ -8,7 +8,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kTroubleMemoryMs = 10'000;
-// A success takes 1 from the score.
+// The trouble score decides whether trouble() reports a breaker that is still closed. Each failure adds
+// kScoreOfFailure, and each success subtracts 1. A score of at least kScoreOfTrouble is reported.
 constexpr uint32_t kScoreOfFailure = 10;
 constexpr uint32_t kScoreOfTrouble = 30;
 constexpr uint32_t kMaxTroubleScore = 100;
@@ -27,7 +28,8 @@ void CircuitBreaker::on_success() {
 void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bool is_slow) {
   const MutexLock lock(mutex_);
   if (!is_closed()) return;
-  // One node of many may get too few calls to fill a window, so its window lasts while all of them fail.
+  // One node among many may get fewer than `failures_to_open` calls per window, so its breaker would never open. The
+  // window of a named node is therefore extended for as long as all its calls fail.
   const bool extends_window = !node_.empty() && window_successes_ == 0 && trouble_score_ > 0 && !trouble_end_.expired();
   if (trouble_end_.expired()) trouble_score_ = 0;
   if (trouble_score_ == 0) trouble_.is_partial = false;
@@ -36,8 +38,10 @@ void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bo
   trouble_.detail = reason;
   failed_key_ = key;
 
-  // The other nodes of an engine stay useful: an abandoned call about doubles the time of a read, and a quick failure
-  // costs almost nothing. A few earlier successes still count, because a window may begin with several lost keys.
+  // One breaker covers all nodes of an engine. If only some nodes fail, keep it closed, because the other nodes are
+  // still useful and the failures are cheap: an abandoned call about doubles the time of a read, and a quick failure
+  // costs almost nothing. A few successes are also carried over into the next window, because that window may happen to
+  // begin with several keys of a failed node.
   const bool tolerates_lost_nodes = config_.probes_with_puts && config_.abandon == Abandon::all;
   uint64_t percent_to_open = 25;
   if (tolerates_lost_nodes) percent_to_open = is_slow ? 75 : 90;
@@ -76,7 +80,8 @@ void CircuitBreaker::end_probe(bool has_passed) {
   open_ns_ += now_ns - changed_ns_;
   changed_ns_ = now_ns;
   window_end_ = Deadline::at_ns(0);
-  if (!config_.probes_with_puts) trouble_score_ = 0;  // a put proves only that one node works
+  // Keep the score of an engine, because its probe may have been a put, which proves only that one node works.
+  if (!config_.probes_with_puts) trouble_score_ = 0;
   state_.store(BreakerState::closed);
 }
 

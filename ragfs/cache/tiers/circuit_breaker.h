@@ -1,10 +1,14 @@
-// CircuitBreaker: decides whether a provider, or one of its nodes, is called at all. NodeBreakers: those of a provider.
+// CircuitBreaker: stops the calls to a provider, or to one of its nodes (cache servers), after repeated failures.
+// NodeBreakers: holds the breakers of all nodes of one provider.
 //
-// - closed: calls go through. `failures_to_open` failures within `window_ms` open the breaker, if they are at least
-//   a quarter of the calls in that window. A busy provider that loses one call in twenty stays in use. If the breaker
-//   covers all nodes of an engine, and callers can abandon their calls, most calls must fail.
-// - open: calls are rejected, for a jittered backoff that doubles up to `max_pause_ms`.
-// - probing: one probe is running. Success closes the breaker, and failure opens it again.
+// A breaker has three states:
+// - closed: calls are allowed. The breaker opens after `failures_to_open` failures within `window_ms`, if the failures
+//   are at least a quarter of the calls in that window. A busy provider that loses one call in twenty thus stays in
+//   use. If one breaker covers all nodes of an engine, and callers can abandon their calls, it opens only if most calls
+//   fail.
+// - open: calls are rejected during a pause. The pause has jitter, and doubles after each failed probe, up to
+//   `max_pause_ms`.
+// - probing: one test call (a probe) is running. Its success closes the breaker, and its failure opens it again.
 //
 // Thread-safety: all methods may be called from any thread. They do no I/O.
 #pragma once
@@ -26,8 +30,8 @@ enum class BreakerState : uint8_t { closed, open, probing };
 
 // Why the recent calls of a provider have failed.
 struct ProviderTrouble {
-  std::string detail;       // names the nodes, if they are known
-  bool is_partial = false;  // other calls succeed
+  std::string detail;       // the last failure; names the failing nodes, if they are known
+  bool is_partial = false;  // true if only some calls fail, and others succeed
 };
 
 class CircuitBreaker {
@@ -40,17 +44,21 @@ class CircuitBreaker {
   bool is_closed() const { return state() == BreakerState::closed; }
 
   void on_success();
-  // `key` is one of the call's keys. `is_slow`: the provider is slow. It may then pass its probes although its calls
-  // fail, so a breaker that has only just closed continues its backoff.
+  // Records a failed call. `key` is one of the call's keys, and is kept for the next probe.
+  // `is_slow` means that the call was too late (WaitPolicy). A slow provider may pass its probes although its real
+  // calls fail. If the breaker has only just closed, such a failure therefore does not reset the pause to its shortest
+  // length.
   void on_failure(const CacheKey& key, std::string_view reason, bool is_slow);
-  // If a probe is due, returns the key of the last failure. The caller must then call end_probe().
+  // If the breaker is open and its pause has ended, enters the state `probing` and returns the key of the last failed
+  // call. The caller must then send a probe and call end_probe(). Otherwise returns nullopt.
   std::optional<CacheKey> begin_probe();
   void end_probe(bool has_passed);
 
-  // Present while the breaker is not closed, or more than about a tenth of the recent calls fail.
+  // Returns the cause while the breaker is not closed, or while more than about a tenth of the recent calls fail.
+  // Otherwise returns nullopt.
   std::optional<ProviderTrouble> trouble() const;
   uint64_t openings() const;
-  int64_t open_ns() const;  // the total time for which it was not closed
+  int64_t open_ns() const;  // the total time for which the breaker was not closed
 
  private:
   void pause_locked() RAGFS_REQUIRES(mutex_);
@@ -65,7 +73,7 @@ class CircuitBreaker {
   uint64_t window_successes_ RAGFS_GUARDED_BY(mutex_) = 0;
   Backoff backoff_ RAGFS_GUARDED_BY(mutex_){config_.first_pause_ms, config_.max_pause_ms};
   Deadline pause_end_ RAGFS_GUARDED_BY(mutex_);
-  int64_t changed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // when it last left or entered the state `closed`
+  int64_t changed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // when the breaker last left or entered the state `closed`
   int64_t open_ns_ RAGFS_GUARDED_BY(mutex_) = 0;     // total of the earlier open periods
   uint64_t openings_ RAGFS_GUARDED_BY(mutex_) = 0;
 
@@ -82,9 +90,12 @@ class NodeBreakers {
 
   // The breaker of the keys whose node is not known.
   CircuitBreaker& unnamed() { return unnamed_; }
-  // Returns the breaker for a call to `node`. It lives as long as this object. Beyond 4,096 names, it is unnamed().
+  // Returns the breaker for a call to `node`. The breaker lives as long as this object. Once 4,096 nodes have their own
+  // breakers, further nodes share unnamed().
   CircuitBreaker& use(const std::string& node);
-  // The breakers that the latest calls have used; never empty. A node that has lost its keys thus stops counting.
+  // Returns the breakers that were used within 10 s of the latest call; the result is never empty. A node that no
+  // longer owns any keys gets no calls, so it drops out of the result and stops affecting the provider's reported
+  // health.
   std::vector<CircuitBreaker*> current();
   std::vector<CircuitBreaker*> all();
 
@@ -99,7 +110,7 @@ class NodeBreakers {
   CircuitBreaker unnamed_{config_, ""};
   mutable Mutex mutex_;
   std::map<std::string, Node> nodes_ RAGFS_GUARDED_BY(mutex_);
-  int64_t used_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // the latest of `nodes_`
+  int64_t used_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // the latest Node::used_ns of all nodes
 };
 
 }  // namespace ragfs

@@ -35,7 +35,8 @@ constexpr size_t kTypicalBlockBytes = 256 << 10;
 size_t known_bytes(const CacheKey& key) { return KeySpace::is_block_key(key) ? kTypicalBlockBytes : 0; }
 size_t known_bytes(const PutItem& item) { return item.value.size(); }
 
-// In the time of one read, a backend serves about 16 concurrent reads, or transfers about 1 MiB.
+// Returns the weight of a call: the number of consecutive backend reads that would do the same work (WaitPolicy). It
+// assumes that, in the time of one read, a backend can serve about 16 concurrent reads or transfer about 1 MiB.
 template <typename Item>
 int64_t weight_of(std::span<const Item> items, bool has_values) {
   size_t bytes = 0;
@@ -48,7 +49,7 @@ template <typename R, typename Item>
 struct OwnedCall {
   explicit OwnedCall(std::span<const Item> borrowed) : items(borrowed.begin(), borrowed.end()) {
     if constexpr (std::is_same_v<Item, PutItem>) {
-      parts.reserve(2 * items.size());  // no reallocation, because `items` points into the strings
+      parts.reserve(2 * items.size());  // `parts` must never reallocate, because `items` points into its strings
       for (PutItem& item : items) {
         item.value = {parts.emplace_back(item.value.header), parts.emplace_back(item.value.payload)};
       }
@@ -63,7 +64,8 @@ struct OwnedCall {
 
 GuardConfig GuardConfig::for_engine(int64_t timeout_ms) {
   GuardConfig config{.operation_timeout_ms = timeout_ms, .probes_with_puts = true};
-  // The consecutive timeouts of a single caller must fit into the window, or the breaker would never open.
+  // Make the window long enough for `failures_to_open` consecutive timeouts. Otherwise the breaker would never open if
+  // there is only one caller, which waits for each timeout in turn.
   config.window_ms = std::max(config.window_ms, 2 * timeout_ms * config.failures_to_open);
   return config;
 }
@@ -133,18 +135,21 @@ LatencyHistogram& GuardedProvider::latencies_of(CallKind kind) {
 
 // --- Probes ---
 
-// health() fails if any node does. So a named node is probed with one of its keys, and every second probe of an engine
-// is a put, which needs only one working node.
+// health() fails if any node of the provider fails, so it cannot be the only kind of probe. The breaker of a named node
+// is probed with one of that node's keys instead. For an engine, every second probe is a put, which needs only one
+// working node.
 Result<void> GuardedProvider::send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key) try {
   const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
-  // Not a get, because the transfer of a large value might always time out.
+  // Probe with an erase and not with a get, because the key's value may be so large that a get always times out.
   if (!breaker.node().empty()) return provider_->erase(failed_key, deadline);
   const uint64_t number = probes_.fetch_add(1, std::memory_order_relaxed);
   if (!config_.probes_with_puts || number % 2 == 0) return provider_->health(deadline);
-  const CacheKey key(fmt::format("ragfs-probe:put:{}", number));  // a fixed key might belong to the failed node
+  // Use a new key for each probe, because a fixed key might belong to the failed node.
+  const CacheKey key(fmt::format("ragfs-probe:put:{}", number));
   return provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, deadline);
 } catch (const std::exception&) {
-  return fail(ErrorCode::internal, "exception");  // the breaker must leave the state `probing`
+  // Turn an exception into a failed probe, because the breaker would otherwise stay in the state `probing`.
+  return fail(ErrorCode::internal, "exception");
 }
 
 void GuardedProvider::probe(CircuitBreaker& breaker, const CacheKey& failed_key) {
@@ -170,7 +175,8 @@ bool GuardedProvider::admits(CircuitBreaker& breaker) {
 
 bool GuardedProvider::is_available() {
   if (in_process_) return admits(breakers_.unnamed());
-  // The probe of a node that has lost its keys reaches their new owner, and so closes the breaker.
+  // Probe all breakers, including those of nodes that no longer own any keys. The probe of such a node goes to the new
+  // owner of the key, and its success closes the breaker.
   for (CircuitBreaker* breaker : breakers_.all()) admits(*breaker);
   return std::ranges::all_of(breakers_.current(), &CircuitBreaker::is_closed);
 }
@@ -186,7 +192,7 @@ std::vector<R> GuardedProvider::run_and_record(const RemoteCall& call, std::span
   latencies_of(call.kind).add(elapsed_ns);
 
   const Error* const failure = first_failure(results);
-  // A healthy engine needs more round trips for a put than for a get.
+  // Allow a put more time than a get, because even a healthy engine needs more round trips for it.
   const int64_t weight = call.kind == CallKind::put ? call.weight + 1 : call.weight;
   const bool is_too_late = record_duration(elapsed_ns, weight, failure != nullptr);
   const CacheKey& key = key_of_item(items.front());
@@ -196,7 +202,8 @@ std::vector<R> GuardedProvider::run_and_record(const RemoteCall& call, std::span
   } else if (failure != nullptr) {
     call.breaker->on_failure(key, failure->message, is_too_late);
   }
-  // A batch can count as both. Almost every batch of an engine has a key of the lost node, and is useful nevertheless.
+  // A batch in which only some keys have failed counts as both a failure and a success. If an engine has lost one node,
+  // almost every batch contains a key of that node, but the answers for the other keys are still useful.
   const bool has_answer =
       failure == nullptr || std::ranges::any_of(results, [](const R& one) { return one.has_value(); });
   if (has_answer && !is_too_late) call.breaker->on_success();
@@ -213,7 +220,8 @@ std::vector<R> GuardedProvider::run_in_slot(const RemoteCall& call, std::span<co
   const auto run = [this, call, owned, invoke] {
     owned->results = run_and_record<R, Item>(call, owned->items, invoke);
   };
-  // A batch does not reveal which of its keys is slow.
+  // Remember the key of an abandoned call only if the call has a single key. A slow batch does not show which of its
+  // keys is slow.
   const auto key_hash = items.size() == 1 ? std::optional(key_of_item(items.front()).hash()) : std::nullopt;
   const CallSlots::Outcome outcome =
       slots_.run(run, key_hash, Deadline::earlier(call.deadline, waits_.wait_limit(call.weight)));
@@ -368,7 +376,8 @@ Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
-  slots_.wait_for_abandoned(deadline);  // an earlier put must not restore a purged entry
+  // Wait for the abandoned calls first, so that an earlier put cannot store an entry again after it has been purged.
+  slots_.wait_for_abandoned(deadline);
   return provider_->erase_prefixes(prefixes, deadline);
 }
 
@@ -381,7 +390,9 @@ BreakerState GuardedProvider::state() const {
 }
 
 std::optional<ProviderTrouble> GuardedProvider::trouble() const {
-  if (in_process_) return std::nullopt;  // its successes are not recorded, and its disks have their own health
+  // An in-process provider reports no trouble here. Its successes are not recorded, so its share of failures is
+  // unknown, and its disks report their health separately.
+  if (in_process_) return std::nullopt;
   ProviderTrouble all;
   for (const CircuitBreaker* breaker : breakers_.current()) {
     const std::optional<ProviderTrouble> one = breaker->trouble();

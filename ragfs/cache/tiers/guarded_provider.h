@@ -1,16 +1,18 @@
 // GuardedProvider: wraps a provider with deadlines, a concurrency limit, circuit breakers and error counters.
 //
 // A call to a remote provider takes these steps:
-// 1. Each node that the provider names has its own CircuitBreaker, and gets its own part of a batch. If the breaker is
-//    open, the call fails with would_block. Nothing was sent, so the outcome of a put is not in doubt.
+// 1. A batch is split by the nodes (cache servers) that own its keys. Each node has its own CircuitBreaker. If that
+//    breaker is open, the call fails with would_block. Nothing was sent, so the caller knows that a put had no effect.
 // 2. Normally the call runs on the caller's thread. While the provider is slow (WaitPolicy), it runs on a thread of
-//    CallSlots, and the caller abandons it after about the time of a backend read. That is an ordinary timeout: a put
-//    or erase may still take effect, which is safe because every entry is validated when it is read.
-// 3. The real outcome and duration update the breaker and the WaitPolicy, also after the call was abandoned.
+//    CallSlots, and the caller abandons it (stops waiting) after about the time of a backend read. The caller then gets
+//    an ordinary timeout. An abandoned put or erase may still take effect, which is safe because every entry is
+//    validated when it is read.
+// 3. When the call returns, its outcome and duration update the breaker and the WaitPolicy, even if it was abandoned.
 //
-// Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
-// provider works. An in-process provider (zero_copy) gets no deadline and no concurrency limit. It makes no network
-// calls, and the embedded provider limits its own disk reads (SecondTierConfig::read_timeout_ms).
+// Only the errors unavailable, timeout and internal count as failures of the provider. Other errors are the caller's
+// fault, or show that the provider works.
+// An in-process provider (zero_copy) gets no deadline and no concurrency limit, because it makes no network calls. The
+// embedded provider limits the time of its disk reads itself (SecondTierConfig::read_timeout_ms).
 // Thread-safety: all methods may be called from any thread. No lock is held during a provider call.
 #pragma once
 
@@ -32,7 +34,8 @@
 
 namespace ragfs {
 
-// A batch counts as one call. For an in-process provider, 1 call in 64 is sampled.
+// The durations of the calls to a provider. A batch counts as one call. For an in-process provider, only 1 call in 64
+// is measured.
 struct GuardLatencies {
   LatencySnapshot gets;
   LatencySnapshot puts;
@@ -42,8 +45,8 @@ struct GuardLatencies {
 struct GuardCounts {
   uint64_t calls = 0;
   uint64_t hits = 0;     // keys that a remote provider has returned, whether or not their entries were valid
-  uint64_t misses = 0;   // keys that it did not have
-  uint64_t shed = 0;     // calls rejected by an open breaker, or because the key has an abandoned call
+  uint64_t misses = 0;   // keys that a remote provider did not have
+  uint64_t shed = 0;     // calls that were not sent, because a breaker was open or an abandoned call was still running
   uint64_t opened = 0;   // transitions from closed to open
   uint64_t open_ns = 0;  // total time during which a breaker was not closed; the longest among the nodes
   std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
@@ -57,9 +60,11 @@ class GuardedProvider {
   const ProviderCapabilities& capabilities() const { return capabilities_; }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
   bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }
-  // False while the breaker of any node rejects calls. May run probes, each of which blocks for up to one timeout.
+  // Returns false while the breaker of any node rejects calls. It may send probes (see CircuitBreaker), and each probe
+  // can block the caller for up to one timeout.
   bool is_available();
-  // Reports the duration of a backend read, with which the provider's calls are compared.
+  // Reports the duration of a backend read. WaitPolicy compares the provider's calls with these durations to decide
+  // whether the provider is slow.
   void record_backend_read(int64_t elapsed_ns) {
     if (!in_process_) waits_.record_backend_read(elapsed_ns);
   }
@@ -73,34 +78,36 @@ class GuardedProvider {
   }
   GetResult get(const CacheKey& key, Deadline deadline);
   bool may_hold(uint64_t key_hash) const noexcept { return provider_->may_hold(key_hash); }
-  // Also returns empty Bytes while the breaker is not closed.
+  // Returns empty Bytes, as for a miss, while the breaker is not closed.
   Bytes get_by_hash(uint64_t key_hash) noexcept {
     if (!capabilities_.by_hash || !breakers_.unnamed().is_closed()) return {};
     return provider_->get_by_hash(key_hash);
   }
-  // Also returns false while the breaker is not closed.
+  // Returns false, which means "not known", while the breaker is not closed.
   bool is_absent(uint64_t key_hash) noexcept {
     return breakers_.unnamed().is_closed() && provider_->is_absent(key_hash);
   }
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline);
   Result<void> erase(const CacheKey& key, Deadline deadline);
-  // For a background thread. Waits until the timeout, and says nothing about the provider's health: the keys of one
-  // failed node would otherwise make up most of the calls.
+  // Repeats an erase that has failed; for a background thread. It waits for the full timeout, and is never abandoned.
+  // Its outcome is not reported to the breaker, because the retries for one failed node would otherwise make up most of
+  // the calls, and make the whole provider look broken.
   Result<void> retry_erase(const CacheKey& key);
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline);
   std::vector<GetResult> peek_many(std::span<const CacheKey> keys, Deadline deadline);
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline);
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline);
-  // These two scan the provider. They take no slot, and they run even if the breaker is open.
-  // erase_if() is for sweeps and has no deadline.
+  // The next two methods go through all keys of the provider. They do not count toward the concurrency limit, and they
+  // run even if the breaker is open.
+  // erase_if() is for sweeps, which remove invalid entries in the background, and has no deadline.
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate);
-  // For operator commands, so operation_timeout_ms does not apply.
+  // erase_prefixes() is for operator commands, so only `deadline` applies, and not operation_timeout_ms.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 
-  // `closed` if any node is in use.
+  // Returns `closed` if the breaker of at least one node is closed, so that the provider is at least partly usable.
   BreakerState state() const;
-  // Present while calls keep failing, or a node is bypassed.
+  // Returns the cause while calls keep failing or a node's breaker is not closed. Otherwise returns nullopt.
   std::optional<ProviderTrouble> trouble() const;
   GuardCounts counts() const;
   // Covers only calls that reached the provider.
@@ -116,13 +123,14 @@ class GuardedProvider {
     Deadline deadline;
   };
 
-  // In these templates, an Item is a CacheKey or a PutItem. `invoke(items, deadline)` calls the provider. It may
-  // outlive the caller, so it must capture only `this`.
+  // In the following templates, an Item is a CacheKey or a PutItem, and `invoke(items, deadline)` calls the provider.
+  // `invoke` must capture only `this`, because an abandoned call outlives its caller.
 
-  // For an `invoke` with one result for all items.
+  // Makes one call, for an `invoke` that returns a single result for all items.
   template <typename R, typename Item, typename Invoke>
   R call_once(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
-  // Splits `items` by their nodes and by the provider's batch limit. Returns one result per item, as do the next ones.
+  // Splits `items` by their nodes and by the provider's batch limit, and makes a call for each part. This template and
+  // the following ones return one result per item.
   template <typename R, typename Item, typename Invoke>
   std::vector<R> call_by_node(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
   template <typename R, typename Item, typename Invoke>
@@ -139,14 +147,16 @@ class GuardedProvider {
 
   Deadline call_deadline(Deadline deadline) const;
   bool may_abandon(CallKind kind) const;
-  // True if an abandoned call of `key` is still running, so that another one would be abandoned too.
+  // True if an abandoned call for `key` is still running. A new call for that key is then not sent, because it would
+  // probably be abandoned too.
   bool is_stuck(CallKind kind, const CacheKey& key) const;
   CircuitBreaker& breaker_of(const CacheKey& key) { return breakers_.use(provider_->node_of(key)); }
-  // Returns whether the breaker is closed, after starting a probe if one is due.
+  // Returns true if the breaker is closed. If the breaker is open and its pause has ended, sends a probe first.
   bool admits(CircuitBreaker& breaker);
   void probe(CircuitBreaker& breaker, const CacheKey& failed_key);
   Result<void> send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key);
-  // Updates the WaitPolicy. Returns true if the call counts as a failure even if it has succeeded.
+  // Passes the duration of a call to the WaitPolicy. Returns true if the call was so late that the breaker must count
+  // it as a failure, even if it has succeeded.
   bool record_duration(int64_t elapsed_ns, int64_t weight, bool has_failed);
   std::unexpected<Error> shed();
   std::unexpected<Error> no_slot() const;
@@ -175,7 +185,7 @@ class GuardedProvider {
   LatencyHistogram puts_;
   LatencyHistogram erases_;
 
-  CallSlots slots_{config_.concurrency};  // last, because its threads use the other members
+  CallSlots slots_{config_.concurrency};  // declared last, so that its threads end before other members are destroyed
 };
 
 }  // namespace ragfs

@@ -31,7 +31,7 @@ void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOption
 }
 
 void NearTier::erase(const CacheKey& key) {
-  (void)memory_->erase(key, Deadline::never());  // a memory provider cannot fail
+  (void)memory_->erase(key, Deadline::never());  // the result is ignored, because an erase in memory cannot fail
 }
 
 void NearTier::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {

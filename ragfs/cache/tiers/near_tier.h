@@ -1,7 +1,7 @@
 // NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/internals/design.md 3.7).
 //
-// It stores the same envelopes as the provider, so the same validation applies. This class only stores and counts:
-// CacheReader validates the entries and CacheWriter deletes them.
+// It stores the same envelopes (format/envelope.h) as the provider, so its entries are validated in the same way. This
+// class only stores entries and counts events. CacheReader validates the entries, and CacheWriter deletes them.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -31,10 +31,12 @@ class NearTier {
 
   // As in CacheProvider.
   Bytes get_by_hash(uint64_t key_hash) noexcept { return memory_->get_by_hash(key_hash); }
-  // Counts a miss; CacheReader counts a hit after validation. With `prefetch`, the lookup is neither a miss nor a use.
+  // Returns the stored value, or counts a miss and returns nullopt. It does not count a hit, because CacheReader does
+  // that after it has validated the entry. With `prefetch`, no miss is counted, and the lookup does not protect the
+  // entry from eviction.
   std::optional<Bytes> get(const CacheKey& key, bool prefetch = false);
   bool may_hold(uint64_t key_hash) const noexcept { return memory_->may_hold(key_hash); }
-  // After a failure, the key is absent.
+  // If the put fails, the key is absent afterwards: an earlier value does not remain.
   void put(const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void erase(const CacheKey& key);
   void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate);

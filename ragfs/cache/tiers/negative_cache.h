@@ -1,8 +1,9 @@
 // NegativeCache: remembers for a short time that a path does not exist.
 //
-// It is local to the process and holds only not_found results for the paths that `negative_names` and
-// `negative_only_prefixes` select (policy.h). An entry carries the stamp of its backend read, and CacheReader validates
-// it like any other entry. A hit does not extend its TTL.
+// It is local to the process. It holds only not_found results, and only for the paths that the settings
+// `negative_names` and `negative_only_prefixes` select (policy.h). An entry has the stamp of the backend read that
+// found the path missing, and CacheReader validates that stamp like the stamp of any other entry. A hit does not extend
+// the entry's TTL.
 // Bounds: at most `max_entries`; a full cache accepts no new entries.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -23,7 +24,8 @@ class NegativeCache {
  public:
   NegativeCache(const Clock& clock, size_t max_entries) : clock_(clock), max_entries_(max_entries) {}
 
-  // `id` is CachePath::absence_id(); the path itself is not stored. Empty if there is no entry or it has expired.
+  // Returns the stamp of the path's entry, or nullopt if there is no entry or it has expired. `id` is the path's
+  // CachePath::absence_id(); the path itself is not stored.
   std::optional<Stamp> find(uint64_t id);
   void insert(uint64_t id, Stamp stamp, int64_t ttl_ns);
   size_t size() const { return size_.load(std::memory_order_relaxed); }

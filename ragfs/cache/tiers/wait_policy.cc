@@ -17,7 +17,8 @@ constexpr int64_t kMinSlowDebtNs = 200 * kNsPerMs;
 constexpr int64_t kMinProviderWaitNs = 5 * kNsPerMs;
 constexpr int64_t kCalmMs = 5'000;
 
-// A call passes through up to three other processes, each of which waits for the time slices of the runnable threads.
+// Returns the time that a healthy provider may need for a call. It grows with the number of runnable threads per CPU,
+// because a call passes through up to three other processes, and each of them must wait for a CPU.
 int64_t healthy_ns_at_present_load() {
   constexpr int64_t kNsPerRunnableThread = 10 * kNsPerMs;
   std::ifstream file("/proc/loadavg");
@@ -50,7 +51,8 @@ void WaitPolicy::record_backend_read(int64_t elapsed_ns) {
 
 WaitPolicy::Timing WaitPolicy::record_call(int64_t elapsed_ns, int64_t weight, bool has_failed) {
   RAGFS_DCHECK(weight >= 1);
-  elapsed_ns = std::min(elapsed_ns, timeout_ns_);  // this process may have been suspended
+  // Limit the duration to the timeout, because a longer one may only mean that this process was suspended.
+  elapsed_ns = std::min(elapsed_ns, timeout_ns_);
   const int64_t healthy_ns = elapsed_ns > weight * kMinHealthyNs ? healthy_ns_at_present_load() : 0;
   const MutexLock lock(mutex_);
   if (healthy_ns != 0) healthy_ns_ = std::max(healthy_ns, healthy_ns_ + (healthy_ns - healthy_ns_) / 4);

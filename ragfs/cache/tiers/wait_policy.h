@@ -1,14 +1,18 @@
 // WaitPolicy: decides how long a caller waits for a remote provider.
 //
-// A call is late if it takes longer than a backend read, and longer than a healthy provider may need on this machine:
-// 20 ms, or up to 100 ms while threads wait for the CPUs. Time above that limit adds to a debt, and time below it
-// repays the debt. Occasional late calls therefore change nothing, however fast the backend is.
+// A call is *late* if it takes longer than a backend read, and also longer than a healthy provider may need on this
+// machine. The latter time is 20 ms, or up to 100 ms while the CPUs are overloaded. The policy keeps a sum, called the
+// *debt*. A late call adds the time by which it has exceeded the limit, and a faster call subtracts the time by which
+// it has stayed below the limit. Occasional late calls therefore have no effect, however fast the backend is.
 //
-// - normal: callers wait until the timeout. A debt of half a timeout, and at least 200 ms, makes the provider slow.
-// - slow: callers wait about as long as a backend read takes, but long enough for a typical answer. The state ends when
-//   the debt is repaid and no call has been late for five seconds.
+// There are two states:
+// - normal: callers wait until the timeout. The state becomes `slow` when the debt reaches half of the timeout, or 200
+//   ms if that is more.
+// - slow: callers wait about as long as a backend read takes, but at least long enough for a typical answer of the
+//   provider. The state becomes `normal` when the debt is 0 and no call has been late for five seconds.
 //
-// A call's `weight` is the number of consecutive backend reads that would replace it, at least 1.
+// The `weight` of a call is the number of consecutive backend reads that would do the same work, and is at least 1. The
+// time limits are multiplied by it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,16 +26,17 @@ namespace ragfs {
 
 class WaitPolicy {
  public:
-  enum class Timing : uint8_t { tolerated, too_late };  // too_late: late, and the provider is slow
+  enum class Timing : uint8_t { tolerated, too_late };  // too_late: the call was late, and the state is `slow`
 
   explicit WaitPolicy(int64_t timeout_ms);
 
   bool is_slow() const { return state_.load(std::memory_order_relaxed) == State::slow; }
-  // The end of a wait that begins now, in the state `slow`.
+  // Returns the time at which a caller should abandon a call that begins now. For use in the state `slow`.
   Deadline wait_limit(int64_t weight) const;
 
   void record_backend_read(int64_t elapsed_ns);
-  // `elapsed_ns` is the whole duration, also of an abandoned call. A call that has failed repays nothing.
+  // Records a call that has returned. `elapsed_ns` is its whole duration, even if the caller has abandoned it earlier.
+  // A failed call never reduces the debt.
   Timing record_call(int64_t elapsed_ns, int64_t weight, bool has_failed);
 
  private:
@@ -44,10 +49,10 @@ class WaitPolicy {
   mutable Mutex mutex_;
   int64_t debt_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   Deadline calm_at_ RAGFS_GUARDED_BY(mutex_);  // five seconds after the last late call
-  // Moving averages, for the weight 1.
+  // Moving averages of durations, for a call of weight 1.
   int64_t backend_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t answer_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the answers that were not late
-  int64_t healthy_ns_ RAGFS_GUARDED_BY(mutex_);     // what a healthy provider may need
+  int64_t answer_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the provider's successful calls that were not late
+  int64_t healthy_ns_ RAGFS_GUARDED_BY(mutex_);     // the time that a healthy provider may need at the current CPU load
 };
 
 }  // namespace ragfs
