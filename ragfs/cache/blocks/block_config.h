@@ -26,8 +26,8 @@ struct BlockConfig {
   bool enabled() const { return block_bytes != 0; }
   // The sizes in the following comments are those for kDefaultBlockBytes.
   uint64_t small_file_bytes() const { return 4 * block_bytes; }      // 1 MiB: only larger files have blocks
-  uint64_t segment_bytes() const { return 16 * block_bytes; }        // 4 MiB: the size of each parallel backend request
-  uint64_t first_request_bytes() const { return 32 * block_bytes; }  // 8 MiB: the first request, if no version is known
+  uint64_t segment_bytes() const { return 16 * block_bytes; }        // 4 MiB: the limit of each parallel request
+  uint64_t first_request_bytes() const { return 32 * block_bytes; }  // 8 MiB: limits a range of an unknown version
   uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: the read-ahead of one reader
   uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: the read-ahead of all readers together
   // At most 256 MiB: a sequential reader stores only this many bytes of a file in a remote provider. Such a provider

@@ -55,7 +55,8 @@ class BlockLoader {
 
   std::shared_ptr<ExtentLoad> find(const FileBlocks& file, uint64_t offset) const RAGFS_REQUIRES(mutex_);
   // Adds a load that starts at `extent.begin`. It ends at the earliest of: the end of `extent`, the end of the segment
-  // (BlockConfig::segment_bytes()), and the start of the next existing load.
+  // (BlockConfig::segment_bytes()), and the start of the next existing load. The segment is no limit after
+  // set_ranges_ignored().
   std::shared_ptr<ExtentLoad> add(const FileBlocks& file, Extent extent, uint64_t stream_begin) RAGFS_REQUIRES(mutex_);
   void remove(const std::shared_ptr<ExtentLoad>& load);
   // Finds or adds the load that contains `extent.begin`, runs it or waits for it, and returns it. Errors: timeout.

@@ -48,8 +48,8 @@ bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
   // A block that needs revalidation is accepted without a request, and no background check is queued for it. Its
   // version equals that of the file's own entry, and that entry is revalidated instead.
   if (validity != Validity::revalidate_after_serving && !needs_revalidation(validity)) return false;
-  // A racy version counts only if the backend never reuses versions. A version that is a hash of the content cannot be
-  // verified here, because one block is not the whole content.
+  // If the version is racy (see is_racy()), accept the block only if the backend never reuses versions. A version that
+  // is a hash of the content cannot be verified here, because one block is not the whole content.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }
 

@@ -31,7 +31,7 @@ class CooldownTable {
  private:
   static constexpr size_t kSlots = 8192;
   const uint32_t cooldown_ms_;
-  // bits 63-32: the key's tag; bits 31-0: the time of admission in ms
+  // In each slot, bits 63-32 are the key's tag, and bits 31-0 are the time of admission in ms.
   std::array<std::atomic<uint64_t>, kSlots> slots_{};
 };
 

@@ -83,7 +83,7 @@ class PrefetchExecutor {
   static constexpr int64_t kWindowNs = 5 * kTickNs;
   static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a measurement stays valid
   static constexpr int64_t kMaxBusyNs = 100 * kTickNs;
-  // the monitor continues for this long after the last submit()
+  // The monitor continues for this long after the last submit().
   static constexpr int64_t kSleepAfterNs = 100 * kTickNs;
 
   bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }

@@ -100,7 +100,7 @@ class Prefetcher {
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree, sibling };
   // Why an entry is prefetched. The share of used prefetches is tracked separately for each reason.
   // - `abstract`, `overview`, `listing`: the entry is the abstract, overview or listing of a directory that has just
-  //   appeared in a listing.
+  //   appeared in a listing. `listing` is also the reason for the neighbors of a directory whose files are being read.
   // - `sequence`: the files of the entry's directory are being read in the order of the listing.
   // - `named`: an overview that was just read names the entry.
   // - `hot`: the entry is a hot key of a scope that is being read.

@@ -1,7 +1,8 @@
 // BackgroundChecker: compares cached entries with the backend after they were served. It does so in two cases:
 //
 // - An *old entry* has been served. That is an entry of an exclusive mount that is older than `revalidate_ms`. Such a
-//   mount serves the entry first and revalidates it afterwards (stale-while-revalidate, RFC 5861).
+//   mount serves the entry first and revalidates it afterwards (stale-while-revalidate, RFC 5861). While the exclusive
+//   mode is suspended (outside_changes.h), an entry counts as old after half of that time.
 // - A file has been served only because a listing showed its version. An object store can allow listing a file but deny
 //   reading it. Such files therefore take turns in an *access check*: a request for the file's version, which needs the
 //   permission to read.

@@ -8,8 +8,8 @@
 namespace ragfs {
 namespace {
 
-// Returns the IDs of the file `target` and of the subtrees at and above it. Any mutation that changes the file names at
-// least one of these objects in the log.
+// Returns the IDs of the file `target` and of the subtrees at and above it. If a mutation changes the file, its log
+// items contain at least one of these IDs.
 std::vector<ObjectId> covering_objects(const CachePath& target) {
   std::vector<ObjectId> objects = {target.backend->object_id(target.path, ObjectKind::file)};
   for (PathView above = target.path;; above = above.parent()) {
@@ -78,8 +78,8 @@ void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const 
 }
 
 bool OutsideChanges::is_own_file(PathView path) const {
-  // OpenViking stores its snapshots in `.ovgit` by default. If it is configured to store them elsewhere, that place is
-  // excluded from the cache, so the test of serves() below covers it.
+  // OpenViking stores its snapshots in `.ovgit` by default. Any other place must be in `bypass_prefixes`, so that
+  // serves() below returns false for it. A process that reads OpenViking's `ov.conf` adds that prefix automatically.
   if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
   return is_reserved_path(path) || !mount_.serves(path, ObjectKind::file);
 }

@@ -4,8 +4,9 @@
 // they were cached before the mark. A file whose version is unchanged is then served without being read again.
 //
 // An exclusive mount expects no outside changes. If one is proven there, all nodes (the processes that use the backend)
-// revalidate all their existing entries. If such changes continue, a node is *suspended*: for an hour, it treats the
-// mount as not exclusive. See docs/internals/consistency.md, "Recognizing an outside change".
+// revalidate all their existing entries. If such changes continue, or a node cannot check that they have stopped, the
+// node is *suspended*: for an hour, it treats the mount as not exclusive. See docs/internals/consistency.md,
+// "Recognizing an outside change".
 // All paths are relative to the mount.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -50,9 +51,9 @@ class OutsideChanges {
   bool is_own_file(PathView path) const;
   // Reports outside changes of the subtrees at `changed`, which must not be empty, to all nodes. They raise their
   // floors, and so revalidate their existing entries.
-  // It then warns, and either lets the mount's Scanner decide whether to suspend this node or, without a Scanner,
-  // suspends it at once. It does neither if this node may have missed a RAGFS write since `entry` was filled, because
-  // that write could explain the difference.
+  // If this node may have missed a RAGFS write since `entry` was filled, nothing more happens, because that write could
+  // explain the difference. Otherwise the method warns, and lets the mount's Scanner decide whether to suspend this
+  // node. Without a Scanner, it suspends this node at once.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
   // Call it for a file that differs from its `entry`, if that entry is Validity::unconfirmed. The change is not
   // reported to other nodes, because an earlier report may have covered it. But if this node is suspended, and no RAGFS

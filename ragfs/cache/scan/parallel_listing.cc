@@ -17,8 +17,8 @@ constexpr int64_t kPauseAfterFailureMs = 1'000;
 constexpr int64_t kIdleWorkerPollMs = 100;
 
 // Limits the splits, because each may waste a request. Each of the first 128 pages allows one split, because many
-// splits are needed to get past a prefix that all keys share. After that, one split per 16 pages keeps the workers
-// busy.
+// splits are needed to get past a prefix that all keys share. In addition, every 16th page allows one, which keeps the
+// workers busy later.
 size_t max_splits(size_t pages) { return std::min<size_t>(pages, 128) + pages / 16; }
 
 // True if incrementing the byte at `index`, and dropping the later ones, yields a key that every store accepts.

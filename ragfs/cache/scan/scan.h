@@ -27,8 +27,8 @@ class Scan {
   // Lists each pending directory with its own read_dir(). These are the directories whose listings cover_ranges() has
   // not confirmed, for example because their subtrees are too large or only a few of their keys are cached.
   void cover_listings(size_t max_requests);
-  // Lists the keys around `path`: those at and below it, then those below its parent, and so on up to the root. Does
-  // nothing if this pass has already covered `path`.
+  // Lists the first page of the tree, if `max_requests` is above 1. Then lists the keys at and below `path`, those
+  // below its parent, and so on up to the root. Does nothing if this pass has already covered `path`.
   void explore(PathView path, size_t max_requests);
   // Lists all keys of the mount (ParallelListing), and confirms them with the stamp of `start`. First discards the
   // confirmations of the previous cover_tree().

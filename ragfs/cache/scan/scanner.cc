@@ -12,7 +12,7 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
-// The scanner asks for the epoch lease this often. After each call, LeaseRenewer keeps renewing it for a minute.
+// The interval between the calls of keep_epoch_lease(). After each call, LeaseRenewer renews the lease for a minute.
 constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
@@ -269,7 +269,7 @@ void Scanner::compare_with_tree_scan() {
 size_t Scanner::allowed_workers() const {
   if (lister_->is_throttled()) return 0;
   // Allow one worker less for each read that is waiting for the backend, so that the scan does not slow down the
-  // readers. Always keep one worker, because only the scan's progress spares the readers further version checks.
+  // readers. Always keep one worker, because readers need version checks until the scan has confirmed their entries.
   size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
   const int64_t now_ns = clock_.now_ns();
   for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {

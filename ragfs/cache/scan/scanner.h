@@ -1,14 +1,14 @@
 // Scanner: revalidates the cached entries of an object store in the background (docs/internals/consistency.md,
 // "Scans").
 //
-// Readers report every entry that needs revalidation. One thread then lists keys with a Scan, which confirms the
-// entries whose versions are unchanged. Which keys it lists, and how long the confirmations last (AgePolicy), depends
-// on the mount:
+// A reader reports an entry that it must revalidate for a reason that other entries probably share: the entry is too
+// old, below the floor, or of another epoch. One thread then lists keys with a Scan, which confirms the entries whose
+// versions are unchanged. Which keys it lists, and how long the confirmations last (AgePolicy), depends on the mount:
 //
-// - In an exclusive mount, the thread lists the whole tree (a *tree scan*) when a reader has had to revalidate an
-//   entry. These confirmations last for a day, or until the floor rises. After this process has found an outside
-//   change, the thread lists the tree twice, a minute apart. The mount stays exclusive only if the two listings show
-//   that the other program has stopped writing.
+// - In an exclusive mount, the thread lists the whole tree (a *tree scan*) after such a report. These confirmations
+//   last for a day, or until the floor rises. After this process has found an outside change, the thread lists the tree
+//   twice, a minute apart. The mount stays exclusive only if the two listings show that the other program has stopped
+//   writing.
 // - In other mounts, the thread periodically lists the cached ranges of keys (ScanPlan), before their entries need
 //   revalidation. It does so for as long as the mount is in use, and meanwhile keeps the epoch lease renewed. If a
 //   reader reports an entry outside the planned ranges, the thread also lists the keys around that entry.

@@ -42,7 +42,7 @@ enum class CacheCounter : uint8_t {
   mutation_running,    // entries rejected because a mutation was running
   damaged,             // entries dropped because they were corrupt or belonged to another path
   fill,                // entries stored after a miss
-  // Fills that stored nothing, because a mutation of the path came between the backend read and the put.
+  // Fills that stored nothing, because a mutation that affects the entry has overlapped the fill.
   inflight_fill_aborted_by_mutation,
   fill_failed,              // fills that the provider did not store
   set,                      // successful write-through puts

@@ -38,10 +38,10 @@ void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bo
   trouble_.detail = reason;
   failed_key_ = key;
 
-  // One breaker covers all nodes of an engine. If only some nodes fail, keep it closed, because the other nodes are
-  // still useful and the failures are cheap: an abandoned call about doubles the time of a read, and a quick failure
-  // costs almost nothing. A few successes are also carried over into the next window, because that window may happen to
-  // begin with several keys of a failed node.
+  // One breaker covers all nodes of an engine. If only some nodes fail and callers can abandon all their calls, keep
+  // the breaker closed. The other nodes are still useful, and the failures are cheap: an abandoned call about doubles
+  // the time of a read, and a quick failure costs almost nothing. A few successes are also carried over into the next
+  // window, because that window may happen to begin with several keys of a failed node.
   const bool tolerates_lost_nodes = config_.probes_with_puts && config_.abandon == Abandon::all;
   uint64_t percent_to_open = 25;
   if (tolerates_lost_nodes) percent_to_open = is_slow ? 75 : 90;

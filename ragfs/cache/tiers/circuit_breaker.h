@@ -4,8 +4,8 @@
 // A breaker has three states:
 // - closed: calls are allowed. The breaker opens after `failures_to_open` failures within `window_ms`, if the failures
 //   are at least a quarter of the calls in that window. A busy provider that loses one call in twenty thus stays in
-//   use. If one breaker covers all nodes of an engine, and callers can abandon their calls, it opens only if most calls
-//   fail.
+//   use. An engine (Mooncake or openYuanrong) has one breaker for all its nodes. If callers can abandon all their calls
+//   (Abandon::all), that breaker opens only if most calls fail.
 // - open: calls are rejected during a pause. The pause has jitter, and doubles after each failed probe, up to
 //   `max_pause_ms`.
 // - probing: one test call (a probe) is running. Its success closes the breaker, and its failure opens it again.

@@ -1,8 +1,9 @@
 // GuardedProvider: wraps a provider with deadlines, a concurrency limit, circuit breakers and error counters.
 //
 // A call to a remote provider takes these steps:
-// 1. A batch is split by the nodes (cache servers) that own its keys. Each node has its own CircuitBreaker. If that
-//    breaker is open, the call fails with would_block. Nothing was sent, so the caller knows that a put had no effect.
+// 1. If the provider names the node (cache server) of each key, a batch is split by node, and each node has its own
+//    CircuitBreaker. Otherwise one breaker covers the whole provider. If the breaker is open, the call fails with
+//    would_block. Nothing was sent, so the caller knows that a put had no effect.
 // 2. Normally the call runs on the caller's thread. While the provider is slow (WaitPolicy), it runs on a thread of
 //    CallSlots, and the caller abandons it (stops waiting) after about the time of a backend read. The caller then gets
 //    an ordinary timeout. An abandoned put or erase may still take effect, which is safe because every entry is
@@ -89,7 +90,7 @@ class GuardedProvider {
   }
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline);
   Result<void> erase(const CacheKey& key, Deadline deadline);
-  // Repeats an erase that has failed; for a background thread. It waits for the full timeout, and is never abandoned.
+  // Repeats an erase that has failed; for a background thread. The call is never abandoned before its timeout.
   // Its outcome is not reported to the breaker, because the retries for one failed node would otherwise make up most of
   // the calls, and make the whole provider look broken.
   Result<void> retry_erase(const CacheKey& key);

@@ -1,13 +1,14 @@
 // WaitPolicy: decides how long a caller waits for a remote provider.
 //
 // A call is *late* if it takes longer than a backend read, and also longer than a healthy provider may need on this
-// machine. The latter time is 20 ms, or up to 100 ms while the CPUs are overloaded. The policy keeps a sum, called the
-// *debt*. A late call adds the time by which it has exceeded the limit, and a faster call subtracts the time by which
-// it has stayed below the limit. Occasional late calls therefore have no effect, however fast the backend is.
+// machine. The latter time is 20 ms, or up to 100 ms while the CPUs are overloaded. The longer of the two times is the
+// limit. The policy keeps a sum, called the *debt*. A late call adds the time by which it has exceeded the limit, and a
+// faster call subtracts the time by which it has stayed below the limit. Occasional late calls therefore have no
+// effect, however fast the backend is.
 //
 // There are two states:
-// - normal: callers wait until the timeout. The state becomes `slow` when the debt reaches half of the timeout, or 200
-//   ms if that is more.
+// - normal: callers wait until the timeout. The state becomes `slow` when the debt reaches half of the timeout, or
+//   200 ms if that is more.
 // - slow: callers wait about as long as a backend read takes, but at least long enough for a typical answer of the
 //   provider. The state becomes `normal` when the debt is 0 and no call has been late for five seconds.
 //
