@@ -1,6 +1,7 @@
 // AlignedBuffer: a buffer for direct I/O that can be converted to Bytes without a copy.
 //
-// Its size is a whole number of 4 KiB blocks. Do not use it for small, long-lived values: each would pin a full block.
+// Its size is a whole number of 4 KiB blocks. Do not use it for small, long-lived values, because each such value would
+// keep a full block allocated.
 //
 // Thread-safety: one thread at a time. The Bytes returned by take() are immutable.
 #pragma once
@@ -15,8 +16,8 @@ namespace ragfs {
 
 class AlignedBuffer {
  public:
-  // Rounds `bytes` up to whole blocks and leaves the contents uninitialized. `alignment` is a power of two; buffered
-  // reads can use a smaller one, which is cheaper to allocate.
+  // Rounds `bytes` up to whole blocks and leaves the contents uninitialized. `alignment` is a power of two. Direct I/O
+  // needs the default alignment. A buffered read can use a smaller alignment, which makes the allocation cheaper.
   explicit AlignedBuffer(size_t bytes, size_t alignment = kBlockBytes);
 
   char* data() noexcept { return block_.get(); }

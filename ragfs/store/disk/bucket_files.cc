@@ -20,7 +20,8 @@ int BucketFiles::read_meta(uint32_t id, std::optional<BucketMeta>& meta) {
   return result;
 }
 
-// The meta file is deleted first. After a crash, recovery then discards the data file as an orphan.
+// Deletes the meta file first. If the process crashes before the data file is deleted, the next recovery finds a data
+// file without a meta file, and deletes it.
 void BucketFiles::remove(uint32_t id) {
   int result = io_.unlink(bucket_meta_name(id));
   if (result == 0) result = io_.fsync_directory();
@@ -54,8 +55,9 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     uint64_t bytes = 0;
     io_.size_of(name, bytes);
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
-      // If the meta file cannot be renamed, this function returns false and the caller handles the bucket. If only the
-      // data file cannot, it may return true. The bucket then becomes a stray here, so that a purge deletes that file.
+      // If the meta file cannot be renamed, this function returns false, and the caller must handle the bucket. If only
+      // the data file cannot be renamed, this function may return true, and the caller then does nothing. In that case,
+      // register the bucket as a stray here, so that a later purge deletes the data file.
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
       if (result != -ENOENT && meta_gone) keep_as_stray(id, result);
       continue;
@@ -81,7 +83,8 @@ bool BucketFiles::remove_one_quarantined() {
   }
   if (const int result = io_.unlink(file.first); result < 0 && result != -ENOENT) {
     const MutexLock lock(mutex_);
-    quarantined_.insert(quarantined_.begin(), std::move(file));  // the other files are tried first
+    // Put the file at the front. Files are taken from the back, so later calls try the other files first.
+    quarantined_.insert(quarantined_.begin(), std::move(file));
     return false;
   }
   quarantined_bytes_.fetch_sub(file.second);
@@ -100,7 +103,8 @@ void BucketFiles::add_stray(uint32_t id) {
   has_strays_.store(true);
 }
 
-// A bucket stays in strays_ until its removal is durable, so that a concurrent caller cannot find the list empty early.
+// Works on a copy of strays_, and removes a bucket from strays_ only when the deletion of its files is durable.
+// Otherwise a concurrent caller could see an empty list, and wrongly conclude that no stray is left on the disk.
 int BucketFiles::remove_strays() {
   std::vector<uint32_t> strays;
   {

@@ -2,11 +2,12 @@
 // bucket is a data file plus a meta file that lists its records. Recovery ignores a data file that has no meta file.
 //
 // Two kinds of files are not in service:
-// - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
-//   the first to be deleted when space is needed.
-// - A stray bucket may still have files although it is not in the index, because reading or deleting it failed. A later
-//   run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays.
-//   DiskTier::purge(), which must remove keys physically, fails until the strays are deleted.
+// - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it.
+//   Quarantined files are deleted first when space is needed.
+// - A stray bucket is not in the index, but may still have files, because reading or deleting them failed. A later run
+//   could recover its records, including deleted ones. While a stray exists, DiskTier::erase() therefore logs a
+//   tombstone (a persistent delete) even for a key that is not in the index. DiskTier::purge() must remove keys
+//   physically, so it fails until all strays are deleted.
 //
 // Thread-safety: all methods may be called from any thread. No lock is held across a system call.
 #pragma once
@@ -28,7 +29,7 @@ namespace ragfs {
 
 class BucketFiles {
  public:
-  // `store` is the directory's random ID, which every meta file repeats.
+  // `store` is the random ID of the directory. Every meta file that was written in this directory contains that ID.
   BucketFiles(std::string directory, const Hash128& store, StoreLog log, DiskIo& io, DiskCounters& counters)
       : directory_(std::move(directory)), store_(store), log_(std::move(log)), io_(io), counters_(counters) {}
 
@@ -39,17 +40,18 @@ class BucketFiles {
   // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if any of them may remain.
   void remove(uint32_t id);
 
-  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name. A later run
+  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its original name. A later run
   // could then recover the bucket, so the caller must call add_stray() or stop using the directory.
   bool quarantine(uint32_t id, std::string_view reason);
   void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
-  // Tries to delete one quarantined file. Returns false if there is none, or if it remains for a later attempt.
+  // Tries to delete one quarantined file. Returns false if there is no such file, or if the deletion fails. After a
+  // failure, the file stays registered, so that a later call tries again.
   bool remove_one_quarantined();
   bool has_quarantined() const;
   uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }
 
   void add_stray(uint32_t id);
-  // Like add_stray(), and logs the negated errno `result` of the call that failed.
+  // Calls add_stray(), and logs why the bucket's files remain. `result` is the negated errno of the call that failed.
   void keep_as_stray(uint32_t id, int result);
   bool has_strays() const { return has_strays_.load(); }
   // Tries to delete all stray buckets. Returns 0, or the negated errno of the last failure.

@@ -19,7 +19,8 @@ constexpr uint32_t kMetaMagic = magic_of("RGM1");
 constexpr uint32_t kTombstoneMagic = magic_of("RGT1");
 constexpr uint32_t kOwnerMagic = magic_of("RGO1");
 
-// Same result as hash64(), using the widest SIMD instructions available. About twice as fast for long values.
+// Returns the same result as hash64(), but uses the widest SIMD instructions that the CPU has. That is about twice as
+// fast for long values.
 uint64_t wide_hash64(std::string_view bytes, uint64_t seed) {
 #if defined(__x86_64__)
   return XXH3_64bits_withSeed_dispatch(bytes.data(), bytes.size(), seed);
@@ -55,7 +56,8 @@ uint64_t meta_checksum(const MetaHeader& header, std::string_view entries) {
 bool entry_is_valid(const MetaEntry& entry, uint64_t data_bytes) {
   if (entry.size <= sizeof(RecordHeader) || entry.offset % 8 != 0) return false;
   if (uint64_t{entry.offset} + entry.size > data_bytes) return false;
-  // The writer takes every offset from place_record(), which returns such an offset unchanged.
+  // The writer gets every offset from place_record(). Passing such an offset to place_record() again returns the same
+  // offset, so any other result shows that the entry is invalid.
   return place_record(entry.offset, entry.size) == entry.offset;
 }
 
@@ -134,7 +136,7 @@ TombstoneHeader make_tombstone_header(const Hash128& store) {
 
 Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generation) {
   Tombstone tombstone{hash, generation, 0};
-  // With the directory's ID as the seed, a tombstone from another directory fails the checksum.
+  // Seed the checksum with the directory's ID, so that a tombstone from another directory fails the checksum test.
   tombstone.checksum = hash64(checksummed_bytes(tombstone), store.low);
   return tombstone;
 }

@@ -1,9 +1,14 @@
 // The on-disk structures of the disk tier: records, bucket meta files, tombstones and the owner record.
 //
+// A record is the stored copy of one object. A bucket is a data file with records, plus a meta file that lists them. A
+// generation is a number that orders the records of one key; the highest is the newest. A tombstone is a logged delete.
+//
 // Each file format has a magic number, a version and checksums. Decoding rejects any mismatch and never repairs data.
-// Integers are little-endian. See docs/internals/formats.md, "Disk tier". Increment the version when a structure
-// changes. `store` is the random ID of the disk directory (OwnerRecord::store); it identifies files from another
-// directory. `hash` is hash64() of a record's key.
+// Integers are little-endian. See docs/internals/formats.md, "Disk tier". Increment kDiskFormatVersion when a structure
+// changes.
+//
+// A field named `store` holds the random ID of the cache directory (OwnerRecord::store), so that files from another
+// directory can be recognized and rejected. A field named `hash` holds hash64() of a record's key.
 //
 // Thread-safety: pure functions.
 #pragma once
@@ -35,7 +40,7 @@ constexpr uint64_t round_up(uint64_t bytes, uint64_t unit) { return (bytes + uni
 struct RecordHeader {
   uint32_t magic = 0;
   uint8_t version = 0;
-  uint8_t flags = 0;  // kRecordPreferred
+  uint8_t flags = 0;  // either 0 or kRecordPreferred
   uint16_t key_size = 0;
   uint32_t value_size = 0;
   uint32_t reserved = 0;
@@ -56,8 +61,9 @@ static_assert(sizeof(RecordHeader) == DiskRecord::kHeaderBytes, "DiskRecord::dis
 constexpr size_t record_bytes(size_t key_bytes, size_t value_bytes) {
   return sizeof(RecordHeader) + key_bytes + value_bytes;
 }
-// Returns the offset for a record of `bytes` in a file that is filled up to `at`. This is the next multiple of 8 if the
-// record fits into the current block, and otherwise the next block. A small record thus never spans two blocks.
+// Returns the offset at which to write a record of size `bytes`, in a file whose data ends at offset `at`. The result
+// is the next multiple of 8 if the record fits into the rest of the current 4 KiB block. Otherwise it is the start of
+// the next block. A record of up to 4 KiB therefore never spans two blocks.
 constexpr uint64_t place_record(uint64_t at, size_t bytes) {
   const uint64_t start = round_up(at, 8);
   const uint64_t remaining = round_up(start, kBlockBytes) - start;
@@ -108,9 +114,10 @@ struct BucketMeta {
   MetaHeader header;
   std::vector<MetaEntry> entries;
 };
-// Computes the remaining header fields from `entries`.
+// Returns the contents of a meta file. The header fields that are not parameters are computed from `entries`.
 std::string encode_meta(uint64_t bucket, uint64_t data_bytes, const Hash128& store, std::span<const MetaEntry> entries);
-// Also checks that each record lies within the data file and is placed according to place_record().
+// Parses a meta file. Returns nullopt if it is damaged, which includes an entry whose record lies outside the data file
+// or at an offset that place_record() would not choose.
 std::optional<BucketMeta> decode_meta(std::string_view bytes);
 
 // --- tombstone log: records that were deleted or replaced but may still be in a bucket ---
@@ -136,7 +143,8 @@ Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generatio
 
 enum class TombstoneLogState : uint8_t {
   intact,
-  torn,     // ends in a partial record or in zeros after an interrupted write; the rest is valid
+  // The log ends in a partial tombstone or in zeros, after an interrupted write. All earlier tombstones are valid.
+  torn,
   damaged,  // tombstones may have been lost
 };
 struct DecodedTombstones {
@@ -150,7 +158,7 @@ DecodedTombstones decode_tombstones(std::string_view bytes, const Hash128& store
 struct OwnerRecord {
   uint32_t magic = 0;
   uint32_t version = 0;
-  Hash128 store;              // random ID, assigned when the directory is first used
+  Hash128 store;              // random ID; replaced at an attach, or if OWNER is missing
   Hash128 unused{};           // may have any value
   uint64_t start_number = 0;  // number of runs so far; forms the high bits of this run's generations
   uint64_t boot_hash = 0;     // hash of the kernel's boot ID; recovery does not use it
@@ -160,7 +168,7 @@ struct OwnerRecord {
 };
 static_assert(sizeof(OwnerRecord) == 72, "on disk: raise kDiskFormatVersion");
 
-// Fills in magic, version and checksum.
+// Returns the contents of the file OWNER. Sets the fields `magic`, `version` and `checksum` itself.
 std::string encode_owner(OwnerRecord owner);
 std::optional<OwnerRecord> decode_owner(std::string_view bytes);
 

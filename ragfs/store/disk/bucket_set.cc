@@ -66,7 +66,8 @@ void BucketSet::remove(uint32_t id) {
 }
 
 void BucketSet::clear() {
-  std::map<uint32_t, Slot> all;  // destroyed after the lock is released, because that closes descriptors
+  // Declared before the lock, so that it is destroyed after the lock is released. Its destructor closes descriptors.
+  std::map<uint32_t, Slot> all;
   const MutexLock lock(mutex_);
   all.swap(buckets_);
   bytes_ = 0;
@@ -91,7 +92,8 @@ std::shared_ptr<OwnedFd> BucketSet::descriptor(const Bucket& bucket, int& result
   if (result < 0) return nullptr;
   const MutexLock lock(mutex_);
   const auto found = buckets_.find(bucket.id);
-  // If the descriptor is not cached, it is closed after this read.
+  // Do not cache the descriptor if the bucket was removed meanwhile, if another thread has already cached a descriptor
+  // for it, or if the limit is reached. The descriptor is then closed when the caller has finished its read.
   if (found == buckets_.end() || found->second.fd != nullptr || open_ >= max_open_) return fd;
   ++open_;
   return found->second.fd = fd;

@@ -1,7 +1,7 @@
 // BucketSet: the buckets of one directory that are in service, with their sizes and open descriptors.
 //
-// A bucket is a data file plus a meta file that lists its records. It is immutable once the meta file has its final
-// name. A data file is opened on its first read, and a limited number of descriptors is cached.
+// A bucket is a data file plus a meta file that lists its records. The bucket is immutable once the meta file has its
+// final name. A data file is opened when it is first read. Up to `max_open` descriptors stay open for later reads.
 //
 // Thread-safety: all methods may be called from any thread. No lock is held across a system call.
 #pragma once
@@ -29,7 +29,9 @@ struct Bucket {
   uint64_t data_bytes = 0;
   uint64_t meta_bytes = 0;
   uint64_t oldest_generation = 0;  // the lowest generation of its records
-  std::atomic<bool> gone{false};   // a read got ENOENT, or the bucket was evicted; reads miss without a system call
+  // True if a read of the data file got ENOENT, or if the bucket was evicted. Later reads of the bucket are then misses
+  // without a system call.
+  std::atomic<bool> gone{false};
 };
 
 class BucketSet {
@@ -39,12 +41,14 @@ class BucketSet {
 
   // `records` is the number of records, which determines the size of the meta file.
   void add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation);
-  // Sets `open_fd` to the cached descriptor, if there is one.
+  // Returns the bucket, or nullptr if it is not in service. Sets `open_fd` to the cached descriptor of its data file,
+  // if that file is open.
   std::shared_ptr<Bucket> find(uint32_t id, std::shared_ptr<OwnedFd>& open_fd) const;
   std::shared_ptr<Bucket> oldest() const;
-  // A snapshot, oldest first.
+  // Returns a copy of the current list of buckets, oldest first.
   std::vector<std::shared_ptr<Bucket>> all() const;
-  // The bucket's descriptor is closed when its last reader finishes.
+  // Takes the bucket out of service, without deleting its files. Its descriptor is closed when the last read that uses
+  // the descriptor has finished.
   void remove(uint32_t id);
   void clear();
   // Returns a read descriptor for the data file. On failure, returns nullptr and sets `result` to the negated errno.
@@ -52,7 +56,8 @@ class BucketSet {
 
   uint64_t bytes() const;
   size_t count() const;
-  // The minimum over all buckets, or UINT64_MAX if there are none. Older tombstones match no record in a bucket.
+  // Returns the lowest generation of any record in these buckets, or UINT64_MAX if there are no buckets. A tombstone (a
+  // logged delete) with a lower generation therefore deletes none of their records.
   uint64_t oldest_generation() const;
   bool direct() const { return direct_.load(std::memory_order_relaxed); }  // true if data files use O_DIRECT
   // Switches to buffered I/O permanently, and counts the switch.

@@ -33,14 +33,16 @@ Result<size_t> BucketWriter::write(std::span<const DiskRecord> records,
     counters_.add(DiskCounter::writes_without_space);
     return fail(ErrorCode::full, fmt::format("{}: no space for {} bytes", config_.directory, needed));
   }
-  // While `window` exists, the index remembers deletes of these hashes and rejects their insertion. It must exist from
-  // before the `is_live` calls until the records are in the index, or a delete in between would be lost.
+  // While `window` exists, the index remembers deletes of these key hashes, and refuses to insert the deleted records.
+  // Create the window before the `is_live` calls, and keep it until the records are in the index. Otherwise a delete
+  // between those two steps would find nothing in the index, and the deleted record would become readable.
   const PendingTombstones::Window window(index_.pending_tombstones(), std::move(hashes), oldest);
   const uint32_t id = next_id_.fetch_add(1);
   std::vector<MetaEntry> entries;
   entries.reserve(records.size());
   if (const int result = write_data(id, records, entries, data_bytes); result < 0) return abort_bucket(id, result);
-  // Deleted records are left out of the meta file. They may have no tombstone, so a restart would recover them.
+  // Leave the records that were deleted meanwhile out of the meta file. Such a delete may have logged no tombstone, so
+  // a restart would recover the record if the meta file listed it.
   std::vector<MetaEntry> live;
   for (size_t i = 0; i < records.size(); ++i) {
     const MetaEntry& entry = entries[i];
@@ -63,7 +65,7 @@ int BucketWriter::open_data(const std::string& name, OwnedFd& fd) {
   int result = io_.open(name, flags | (buckets_.direct() ? O_DIRECT : 0), fd);
   if (result == -EINVAL && buckets_.direct()) {
     buckets_.disable_direct();
-    // No O_EXCL: some file systems create the file before they reject O_DIRECT.
+    // Retry without O_EXCL, because some file systems create the file before they reject O_DIRECT.
     result = io_.open(name, O_WRONLY | O_CREAT | O_TRUNC, fd);
   }
   return result;
@@ -93,7 +95,7 @@ int BucketWriter::write_data(uint32_t id, std::span<const DiskRecord> records, s
                        static_cast<uint32_t>(size)});
   }
   if (result == 0) result = writer.finish();
-  RAGFS_DCHECK(result < 0 || writer.size() == bytes);  // the space that write() has waited for
+  RAGFS_DCHECK(result < 0 || writer.size() == bytes);  // the size is the one that write() has computed
   bytes = writer.size();
   RAGFS_PAUSE_POINT("disk.before_datasync");
   if (result == 0) result = io_.fdatasync(fd.get(), name);
@@ -136,8 +138,8 @@ size_t BucketWriter::add_to_index(uint32_t id, uint64_t data_bytes, std::span<co
 std::unexpected<Error> BucketWriter::abort_bucket(uint32_t id, int result) {
   counters_.add(DiskCounter::write_failures);
   files_.remove(id);
-  // record_failed_write() returns true if the disk should be tested. The reclaimer's thread runs that test, and also
-  // frees space.
+  // Wake the reclaimer's thread if the disk should be tested (record_failed_write() returns true) or if it is full.
+  // That thread runs the test, and also frees space.
   if (prober_.record_failed_write(result) || result == -ENOSPC) reclaimer_.wake();
   if (result == -EDQUOT) reclaimer_.on_quota_exceeded();
   if (result == -ECANCELED) return status_.unavailable();  // the disk is fenced

@@ -38,18 +38,19 @@ class BucketWriter {
         reclaimer_(reclaimer),
         next_id_(first_id) {}
 
-  // Returns how many records were added to the index. A record is not added if `is_live` returns false, if its key is
-  // deleted during the call, or if the index has a higher generation. `is_live` is called once per record, on this
-  // thread, between writing the data file and the meta file.
-  // Errors: full (no space or quota); unavailable (the disk is fenced, suspended or closed); those of
-  // error_from_errno(), such as io. No record is added then.
+  // Writes `records` as one bucket, and returns how many of them were added to the index. A record is not added if
+  // `is_live` returns false for it, if its key is deleted during the call, or if the index has a newer record (a higher
+  // generation) of its key. `is_live` is called once per record, on the caller's thread, after the data file is written
+  // and before the meta file is written.
+  // Errors: full (no space or quota); unavailable (the disk is fenced, suspended or closed); the codes of
+  // error_from_errno(), such as io. After an error, no record has been added.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live);
 
  private:
-  // These three return 0 or a negated errno.
+  // open_data(), write_data() and publish_meta() return 0 or a negated errno.
   int open_data(const std::string& name, OwnedFd& fd);
-  // Appends one element per record to `entries`. `bytes` is the size to preallocate on entry, and the size of the file
-  // on return.
+  // Writes and syncs the data file, and appends one element per record to `entries`. The caller sets `bytes` to the
+  // size to preallocate, and this function sets it to the size of the written file.
   int write_data(uint32_t id, std::span<const DiskRecord> records, std::vector<MetaEntry>& entries, uint64_t& bytes);
   int publish_meta(uint32_t id, std::string_view meta);
   // Returns the number of records that became readable.

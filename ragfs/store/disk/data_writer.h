@@ -31,7 +31,8 @@ class DataWriter {
   // `fd` refers to a new, empty file. `io`, `fd` and `name` must outlive this object.
   DataWriter(DiskIo& io, int fd, const std::string& name) : io_(io), fd_(fd), name_(name) {}
 
-  // All three methods return 0 or a negated errno, possibly of an earlier chunk.
+  // append(), pad_to() and finish() return 0 or a negated errno. Chunks are written in the background, so the error may
+  // come from data that an earlier call has appended.
   int append(std::string_view bytes) {
     while (!bytes.empty()) {
       if (filling_ == nullptr) filling_ = acquire_buffer();
@@ -88,7 +89,7 @@ class DataWriter {
       const MutexLock lock(mutex_);
       queue_.push_back({std::move(filling_), std::exchange(filled_, 0)});
     }
-    if (!pool_.wake()) write_chunks();  // there is no thread
+    if (!pool_.wake()) write_chunks();  // if no thread can be started, write on the caller's thread
     const MutexLock lock(mutex_);
     return result_;
   }
@@ -102,7 +103,8 @@ class DataWriter {
       changed_.notify_all();
     }
   }
-  // Returns nullptr if there is none. The pointer stays valid because deque::push_back() does not move elements.
+  // Returns the first chunk of the queue, or nullptr if the queue is empty. The pointer stays valid after the lock is
+  // released, because deque::push_back() does not move the existing elements.
   const Chunk* next_chunk() {
     const MutexLock lock(mutex_);
     return queue_.empty() ? nullptr : &queue_.front();
@@ -121,8 +123,9 @@ class DataWriter {
   size_t filled_ = 0;
   size_t allocated_ = 0;
   uint64_t size_ = 0;
-  uint64_t written_ = 0;  // used only by the background thread once it exists
-  int write_result_ = 0;  // likewise
+  // Once the background thread exists, only that thread uses written_ and write_result_, so they need no lock.
+  uint64_t written_ = 0;
+  int write_result_ = 0;  // the first error of a write, or 0
   Mutex mutex_;
   CondVar changed_;
   std::deque<Chunk> queue_ RAGFS_GUARDED_BY(mutex_);  // the front chunk is being written

@@ -16,7 +16,8 @@ namespace ragfs {
 
 struct DiskTierConfig {
   static constexpr uint64_t kMinBucketBytes = uint64_t{64} << 10;
-  static constexpr const char* kDrainName = "DRAIN";  // a file of this name in the directory drains the disk
+  // If the directory contains a file of this name, the disk is drained: it is taken out of service for an operator.
+  static constexpr const char* kDrainName = "DRAIN";
   static constexpr uint64_t kMaxBucketBytes = uint64_t{1} << 30;
 
   std::string directory;                          // must exist; used by this tier only
@@ -24,16 +25,18 @@ struct DiskTierConfig {
   uint64_t bucket_bytes = uint64_t{32} << 20;     // size limit of a bucket's data file; 64 KiB to 1 GiB
   uint64_t min_free_bytes = uint64_t{256} << 20;  // free space that the tier leaves on the file system
   uint32_t read_threads = 8;                      // concurrent reads; 1 to 256
-  uint32_t read_queue = 128;                      // queued reads; further reads are misses
+  uint32_t read_queue = 128;                      // limit of queued reads; further reads are misses
   int64_t hang_timeout_ms = 5'000;                // no new I/O starts while a system call hangs for longer than this
   int64_t syncfs_interval_ms = 10'000;            // minimum time between two syncfs calls
   uint64_t max_tombstones = uint64_t{1} << 20;    // the tombstone log is compacted above this many tombstones
   uint32_t max_buckets = 65'536;                  // the oldest buckets are evicted above this count
-  uint32_t max_open_files = 4'096;                // cached descriptors of data files
+  uint32_t max_open_files = 4'096;                // limit of data files that are kept open
   bool io_uring = true;                           // read with io_uring if the kernel supports it
   bool direct_io = true;                          // use O_DIRECT if the file system supports it
-  bool attach = false;                            // test the disk, discard its objects and remove the DRAIN file
-  const Clock* clock = &Clock::system();          // must outlive the tier
+  // If true, opening the tier tests the disk, discards its objects and removes the DRAIN file. An operator uses this to
+  // put a drained or failed disk back into service.
+  bool attach = false;
+  const Clock* clock = &Clock::system();  // must outlive the tier
 
   // Errors: config; the message names the field, its value and the allowed range.
   Result<void> validate() const;
@@ -41,13 +44,16 @@ struct DiskTierConfig {
 
 struct DiskTierEvents {
   StoreLog log;
-  std::function<void()> on_fence;  // called at most once; must not block
-  // Space is freed by removing whole buckets. The next two callbacks preserve some of their records (reclaimer.h).
-  // Called before records are read from a bucket that is about to be removed. Returns a ticket: a sequence number with
-  // which `reinsert` detects keys that were put or erased in the meantime (change_tracker.h).
+  // Called when the disk is fenced (taken out of service), at most once. It must not block.
+  std::function<void()> on_fence;
+  // The tier frees space by removing whole buckets. The next two callbacks let it keep some of the records of such a
+  // bucket, by handing them over to be written again (reclaimer.h).
+  //
+  // `before_reinsert` is called before those records are read. It returns a ticket: a sequence number with which
+  // `reinsert` detects the keys that were put or erased after this call (change_tracker.h).
   std::function<uint64_t()> before_reinsert;
-  // Receives the ticket and each record to write again. An eviction passes records that were read since they were
-  // written. A purge, which removes all keys with given prefixes, passes the records of the other keys.
+  // Called with that ticket for each record that should be written again. An eviction passes the records that had a hit
+  // since they were written. A purge, which removes all keys with given prefixes, passes the records of all other keys.
   std::function<void(DiskRecord record, uint64_t ticket)> reinsert;
 };
 

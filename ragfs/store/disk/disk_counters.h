@@ -13,30 +13,30 @@ namespace ragfs {
 
 enum class DiskCounter : uint8_t {
   hits,
-  misses,  // includes the reasons from `expired` to `reads_skipped`
+  misses,  // all misses, including those that the counters from `expired` to `reads_skipped` count
   expired,
-  corrupt_records,  // wrong checksum, key length or generation
-  vanished_files,   // the data file was missing
-  read_errors,      // a system call failed
-  short_reads,      // the data file ended before the end of the record
+  corrupt_records,  // reads that found a wrong checksum, key length or generation
+  vanished_files,   // reads that found the data file missing
+  read_errors,      // reads whose system call failed
+  short_reads,      // reads that reached the end of the data file before the end of the record
   read_timeouts,
-  reads_shed,     // the read queue was full, or the disk was stalled (read_progress.h)
-  reads_skipped,  // the tier was fenced, suspended or closed (DiskState in disk_status.h)
+  reads_shed,     // reads rejected because the queue was full or the disk was stalled (read_progress.h)
+  reads_skipped,  // reads not served because the tier was fenced, suspended or closed (disk_status.h)
   buckets_written,
   records_written,
-  bytes_written,   // to data and meta files
+  bytes_written,   // bytes written to data files and meta files
   payload_bytes,   // the part of bytes_written in records that became readable
   write_failures,  // buckets that could not be written
   // Buckets that were not written because eviction did not free enough space.
   writes_without_space,
   buckets_evicted,
   records_evicted,
-  records_reinserted,  // evicted records that were hot and were offered for writing again
+  records_reinserted,  // records of evicted buckets that had a hit, and were offered for writing again
   recovered_records,
   quarantined_buckets,
   recovery_skipped,  // buckets that recovery could not read and left unchanged
   stray_buckets,     // buckets that are not in the index but may remain on disk
-  orphans_removed,   // files of interrupted writes
+  orphans_removed,   // files of interrupted writes that recovery has deleted
   direct_fallbacks,  // switches from O_DIRECT to buffered I/O
 };
 inline constexpr size_t kDiskCounterCount = static_cast<size_t>(DiskCounter::direct_fallbacks) + 1;

@@ -48,7 +48,8 @@ void DiskFence::report(DiskOp op, int sys_errno, std::string_view path) {
   if (!pending_.due) {
     pending_ = {true, write_kind, op, sys_errno, std::string(path)};
   } else {
-    // One check covers all waiting errors. It needs syncfs if any of them does.
+    // A check is already requested, and will cover this error too. That check must call syncfs if any of the errors
+    // that it covers came from a modifying call.
     pending_.write_kind |= write_kind;
   }
   changed_.notify_all();
@@ -79,7 +80,7 @@ std::optional<DiskFence::CheckRequest> DiskFence::wait_for_request() {
     const Deadline until =
         deferred_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
     changed_.wait_until(mutex_, until);
-    // Run the check whose syncfs was deferred by the rate limit.
+    // If the rate limit made an earlier check skip its syncfs, repeat that check now that the interval has ended.
     if (deferred_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = deferred_;
   }
   if (stopping_) return std::nullopt;
@@ -93,7 +94,9 @@ void DiskFence::run() {
     if (!fenced()) check(*next);
     const MutexLock lock(mutex_);
     checking_ = false;
-    if (fenced()) deferred_ = CheckRequest{};  // otherwise it would stay due and this loop would spin
+    // After a fence, drop the deferred request. No check runs any more that would clear it, so wait_for_request() would
+    // return it again and again, and this loop would spin.
+    if (fenced()) deferred_ = CheckRequest{};
     changed_.notify_all();
   }
 }
@@ -131,7 +134,8 @@ void DiskFence::check(const CheckRequest& pending) {
   check_began_ns_.store(began, std::memory_order_relaxed);
   RAGFS_PAUSE_POINT("fence.check");
 
-  // XFS reports a failed device to fstat only after a journal write, which syncfs forces.
+  // After a failed modifying call, run syncfs before fstat. On XFS, fstat fails for a dead device only after a journal
+  // write has failed, and syncfs forces such a write.
   const bool wants_sync = pending.write_kind && fence_rule(FenceRule::kSyncOnWriteKind);
   bool synced = false;
   if (wants_sync && acquire_sync_slot(pending)) {
@@ -177,7 +181,8 @@ bool DiskFence::release_handle() {
   if (!fence_rule(FenceRule::kHandleClosed)) return false;
   OwnedFd handle;  // closed after the lock is released
   const MutexLock lock(mutex_);
-  // A running check uses the descriptor. In that case the next DiskShard::tick() retries.
+  // Keep the descriptor open while a check is running, because the check uses it. The next DiskShard::tick() then calls
+  // this function again.
   if (!fenced() || checking_) return false;
   handle = std::move(handle_);
   return true;

@@ -16,10 +16,12 @@
 //                             ^  | further errors are counted and queue one more check
 //                             '--'
 //
-// Other detectors (DiskProber, DiskMonitor) and a drain call fence() directly.
+// Other detectors of failures (DiskProber, DiskMonitor) call fence() directly. So does a drain, with which an operator
+// takes a healthy disk out of service.
 //
-// Checks run on a dedicated thread because they can hang. syncfs() is rate limited; a deferred call is made when the
-// interval ends. DiskShard::tick() releases resources after a fence.
+// Checks run on a dedicated thread, because they can hang. syncfs() runs at most once per `syncfs_interval_ms`. If a
+// check must skip syncfs() for that reason, the check is repeated when the interval ends. After a fence,
+// DiskShard::tick() releases the disk's index, queue and descriptors.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -39,8 +41,8 @@
 
 namespace ragfs {
 
-// Writes one log line. Called from background threads with no lock held. A thread that was blocked on a hung disk may
-// call it after the tier is destroyed, so the function must own everything it uses.
+// Writes one log line. It is called from background threads with no lock held. A thread that was blocked on a hung disk
+// may call it after the tier is destroyed, so the function must own everything that it uses.
 using StoreLog = std::function<void(std::string_view line)>;
 
 inline void store_log(const StoreLog& log, std::string_view line) {
@@ -48,7 +50,8 @@ inline void store_log(const StoreLog& log, std::string_view line) {
 }
 
 struct FenceReason {
-  static constexpr std::string_view kDrained = "drained";  // not a failure, so it is not logged as a fence
+  // The reason that is given when an operator drains the disk. A drain is no failure, so fence() does not log it.
+  static constexpr std::string_view kDrained = "drained";
 
   std::string reason;  // for example "errno", "check" or kDrained; empty if not fenced
   DiskOp op = DiskOp::open;
@@ -59,10 +62,12 @@ struct FenceStats {
   uint64_t checks = 0;
   uint64_t check_ns = 0;
   uint64_t syncfs_calls = 0;
-  uint64_t syncfs_deferred = 0;  // delayed by the rate limit
+  uint64_t syncfs_deferred = 0;  // syncfs calls that the rate limit has postponed
   uint64_t checks_skipped = 0;   // errors reported while a check was running
   uint64_t checks_passed = 0;    // checks that did not fence
-  int64_t fenced_after_ns = 0;   // time from the first error after the last passed check to the fence; 0 if not fenced
+  // The time from the first error to the fence. Errors before the last check that passed do not count. It is 0 if the
+  // disk is not fenced.
+  int64_t fenced_after_ns = 0;
 };
 
 class DiskFence {
@@ -72,10 +77,10 @@ class DiskFence {
     int64_t syncfs_interval_ms = 10'000;
     const Clock* clock = &Clock::system();
     StoreLog log;
-    std::function<void()> on_fence;  // called at most once; must not block
+    std::function<void()> on_fence;  // called at the fence, at most once; must not block
   };
 
-  // Opens the directory. If that fails, checks use its path instead.
+  // Opens a descriptor of the directory for the checks. If that fails, the checks use the directory's path instead.
   DiskFence(PosixFiles& files, Config config);
   // Waits for a running check, even if it hangs.
   ~DiskFence();
@@ -87,9 +92,11 @@ class DiskFence {
   void report(DiskOp op, int sys_errno, std::string_view path);
   // Fences the directory without a check. Idempotent.
   void fence(std::string_view reason, DiskOp op, int sys_errno);
-  // Monotonic start time of the running check, or 0 if none is running. Used for hang detection.
+  // Returns the monotonic start time of the running check, or 0 if no check is running. The caller uses it to detect a
+  // check that hangs.
   int64_t check_began_ns() const noexcept { return check_began_ns_.load(std::memory_order_relaxed); }
-  // Waits until no check is running or due, ignoring a deferred syncfs. Returns false on timeout.
+  // Waits until no check is running or requested. It does not wait for a check that the rate limit of syncfs has
+  // postponed. Returns false on timeout.
   bool wait_idle(Deadline deadline);
   // After a fence, closes the directory descriptor so that the file system can be unmounted. Returns false if
   // it stays open because a check is running.
@@ -113,10 +120,10 @@ class DiskFence {
   std::optional<CheckRequest> wait_for_request() RAGFS_EXCLUDES(mutex_);
   void check(const CheckRequest& pending);
   int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
-  // Returns 0 or an errno.
+  // Calls stat on the directory. Returns 0 or a positive errno.
   int stat_directory();
-  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request. Also returns false if
-  // there is no descriptor, which syncfs needs.
+  // Returns true if syncfs may be called now. If the rate limit forbids the call, stores `pending` in deferred_ and
+  // returns false. Also returns false if the directory has no open descriptor, because syncfs needs one.
   bool acquire_sync_slot(const CheckRequest& pending) RAGFS_EXCLUDES(mutex_);
 
   PosixFiles& files_;
@@ -130,12 +137,16 @@ class DiskFence {
   bool checking_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t next_sync_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  CheckRequest deferred_ RAGFS_GUARDED_BY(mutex_);         // waits for the syncfs rate limit
-  int64_t first_failure_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // since the last check that passed
+  // A check to repeat at next_sync_ns_, because the rate limit made it skip its syncfs.
+  CheckRequest deferred_ RAGFS_GUARDED_BY(mutex_);
+  // The monotonic time of the first error since the last check that passed; 0 = no such error.
+  int64_t first_failure_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   FenceReason reason_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
   int64_t next_log_ns_ = 0;  // used only by checker_
-  Thread checker_;           // permanent, so that a check never depends on starting a thread
+  // Runs the checks. The thread exists for the lifetime of this object, so that a check is possible even when the
+  // process cannot start another thread.
+  Thread checker_;
 };
 
 }  // namespace ragfs

@@ -35,8 +35,9 @@ void DiskIo::record_result(DiskOp op, ssize_t result, std::string_view name) {
   fence_.report(op, static_cast<int>(-result), name);
 }
 
-// One io_uring read. If the caller times out, the RingPool keeps this object until the kernel completes the read, so
-// the buffer stays valid and the HangWatch still sees the call. The RingPool must be destroyed before the DiskIo.
+// The state of one io_uring read. If the caller times out, the RingPool keeps this object until the kernel completes
+// the read. The buffer therefore stays valid, and the HangWatch still sees the call as running. This object refers to
+// the DiskIo, so the RingPool must be destroyed before the DiskIo.
 class DiskIo::RingRead final : public PendingRead {
  public:
   RingRead(DiskIo& io, std::string_view name, std::shared_ptr<void> keep_alive)
@@ -73,7 +74,8 @@ int DiskIo::open(const std::string& name, int flags, OwnedFd& fd) {
   const int opened = invoke(DiskOp::open, name, [&] {
     return files_.openat(directory_.get(), name.c_str(), flags | O_CLOEXEC | O_NOFOLLOW, 0600);
   });
-  // Creating a file fails in this way only if the directory was removed. No later write can succeed.
+  // Creating a file directly in the directory fails with ENOENT only if the directory itself was removed. No later
+  // write can succeed then, so fence the disk.
   if (opened == -ENOENT && (flags & O_CREAT) != 0 && !name.contains('/')) {
     fence_.fence("directory removed", DiskOp::open, ENOENT);
   }
@@ -90,7 +92,8 @@ ssize_t DiskIo::read(int fd, char* buffer, size_t bytes, uint64_t offset, std::s
         DiskOp::read, name, [&] { return files_.pread(fd, buffer + done, want, static_cast<off_t>(offset + done)); });
     if (got < 0) return got;
     done += static_cast<size_t>(got);
-    // Stop at the end of the file, or inside a block, where direct I/O cannot continue.
+    // Stop at the end of the file. Also stop after a read that ended inside a block, because direct I/O cannot continue
+    // at an unaligned offset.
     if (got == 0 || done % kBlockBytes != 0) break;
   }
   return static_cast<ssize_t>(done);
@@ -112,7 +115,8 @@ int DiskIo::write(int fd, std::string_view data, uint64_t offset, std::string_vi
     });
     if (written < 0) return static_cast<int>(written);
     done += static_cast<size_t>(written);
-    // Direct I/O cannot continue inside a block.
+    // Give up if the write made no progress, or if it stopped inside a block, because direct I/O cannot continue at an
+    // unaligned offset. Report such a short write as a full disk.
     if (written == 0 || (done < data.size() && done % kBlockBytes != 0)) return -ENOSPC;
   }
   return 0;
@@ -160,7 +164,8 @@ int DiskIo::unlink(const std::string& name) {
   return invoke(DiskOp::unlink, name, [&] { return files_.unlinkat(directory_.get(), name.c_str(), 0); });
 }
 
-// Does not use invoke(): a descriptor must be closed after a fence too, and close() must not be retried after EINTR.
+// This function avoids invoke(), which skips calls after a fence and retries them after EINTR. A descriptor must be
+// closed even after a fence, and close() must never be retried.
 int DiskIo::close(OwnedFd& fd, std::string_view name) {
   const int result = fd.close();
   record_result(DiskOp::close, result, name);
@@ -223,7 +228,8 @@ int DiskIo::free_bytes(uint64_t& bytes) {
   return result;
 }
 
-// Does not use invoke(): a lock conflict is not a disk error, and unlocking must work after a fence too.
+// This function avoids invoke(), which counts every failure as a disk error and skips calls after a fence. A lock
+// conflict is not a disk error, and unlocking must work even after a fence.
 int DiskIo::set_lock(int fd, short type) {
   struct flock lock = {};
   lock.l_type = type;
@@ -231,7 +237,7 @@ int DiskIo::set_lock(int fd, short type) {
   return retry_interrupted([&] { return files_.try_lock(fd, &lock); });
 }
 
-// Does not use invoke(), for the same reasons as set_lock().
+// This function avoids invoke(), because a lock conflict is not a disk error, and unlocking must work after a fence.
 int DiskIo::set_directory_lock(int fd, int operation) {
   return retry_interrupted([&] { return ::flock(fd, operation | LOCK_NB) == 0 ? 0 : -errno; });
 }

@@ -1,8 +1,8 @@
 // DiskIo: the system calls that the disk tier makes on its directory.
 //
-// Running calls are registered with the HangWatch, so that a hung disk can be detected by their age. Failures are
-// counted and reported to the DiskFence, which decides whether the disk has failed. Once the directory is fenced, calls
-// return -ECANCELED without reaching the device.
+// Each running call is registered with the HangWatch, which detects a hung disk by the age of the calls. Failures are
+// counted and reported to the DiskFence, which decides whether the disk has failed, and then fences it (takes it out of
+// service). After a fence, calls return -ECANCELED without reaching the device.
 //
 // File names are relative to the directory. A method that takes a descriptor uses `name` only for logging. Methods
 // return 0 or a byte count on success, and a negated errno on failure. A short transfer is not reported as a disk
@@ -32,7 +32,9 @@ class DiskIo {
   int open_directory(const std::string& path);
   // After a fence, closes the directory descriptor. Returns false while calls are in flight; the caller retries later.
   bool close_directory() {
-    // fetch_add(0), unlike a load, synchronizes with later increments. A call that starts later thus sees the fence.
+    // Read the counter with fetch_add(0), because a read-modify-write, unlike a load, synchronizes with the later
+    // increments in invoke(). A call that starts after this point therefore sees the fence, and does not use the
+    // descriptor that is closed here.
     if (in_flight_.fetch_add(0) != 0) return false;
     directory_.close();
     return true;
@@ -40,19 +42,24 @@ class DiskIo {
 
   int open(const std::string& name, int flags, OwnedFd& fd);
   ssize_t read(int fd, char* buffer, size_t bytes, uint64_t offset, std::string_view name);
-  // Reads from the page cache without blocking, bypassing PosixFiles. Returns -EAGAIN unless all bytes are cached.
+  // Reads from the page cache without blocking. Returns -EAGAIN unless all bytes are in the page cache. It calls the
+  // kernel directly, and not through PosixFiles.
   ssize_t read_cached(int fd, char* buffer, size_t bytes, uint64_t offset);
-  // Reads with io_uring. `keep_alive` must own the buffer and the descriptor. `got` is valid if the outcome is `done`.
+  // Reads with io_uring. `keep_alive` must own the buffer and the descriptor, because the read may continue after a
+  // timeout. If the outcome is `done`, `got` is the number of bytes read or a negated errno.
   RingPool::Outcome read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
                                    std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
                                    ssize_t& got);
-  // True if descriptors may be passed directly to the kernel, as read_cached() and read_with_ring() do.
+  // True if PosixFiles uses real kernel descriptors, and is not a test's replacement. Only then may a descriptor be
+  // passed directly to the kernel, as read_cached() and read_with_ring() do.
   bool is_kernel() const { return files_.is_kernel(); }
-  // Returns 0 if all of `data` was written. A short write returns -ENOSPC, which is how the next write would fail.
+  // Returns 0 if all of `data` was written. If a short write cannot be continued, returns -ENOSPC, because a write of
+  // the remaining bytes would fail with that error.
   int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
   // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.
   int write_and_close(OwnedFd& fd, std::string_view data, std::string_view name);
-  // Calls fallocate() to speed up the writes to a new file. Errors are ignored because the writes will report them.
+  // Calls fallocate() to speed up the writes to a new file. Its errors are ignored, because the following writes will
+  // report any real problem.
   void preallocate(int fd, uint64_t bytes);
   // `fd` must have been opened with O_APPEND.
   ssize_t append(int fd, std::string_view data, std::string_view name);
@@ -66,7 +73,8 @@ class DiskIo {
   // Reads a whole file. Returns -EFBIG if it is larger than `max_bytes`.
   int read_file(const std::string& name, size_t max_bytes, std::string& out);
   int size_of(const std::string& name, uint64_t& bytes);
-  // ENOENT is not counted as an error.
+  // Returns true if the file exists, and false if it is missing or the call fails. A missing file is not counted or
+  // reported as a disk error.
   bool exists(const char* name);
   // Free space available to unprivileged users.
   int free_bytes(uint64_t& bytes);
@@ -74,7 +82,7 @@ class DiskIo {
   int set_lock(int fd, short type);
   // Calls flock() with `operation` (LOCK_EX or LOCK_UN) on the directory `fd`, without waiting. Bypasses PosixFiles.
   int set_directory_lock(int fd, int operation);
-  // Atomically and durably replaces `name` with `data`, by way of the file `temporary`.
+  // Atomically and durably replaces the file `name` with `data`. It writes the file `temporary`, and then renames it.
   int replace_file(const std::string& name, const std::string& temporary, std::string_view data);
 
   uint64_t errors(DiskOp op) const { return errors_[static_cast<size_t>(op)].load(std::memory_order_relaxed); }

@@ -21,7 +21,8 @@ constexpr int64_t kProbeIntervalNs = int64_t{10} * 1'000'000'000;
 
 int probe_once(DiskIo& io, bool direct_io) {
   AlignedBuffer out(kProbeBytes), in(kProbeBytes);
-  const uint64_t seed = random_u64();  // so that the data of an earlier probe cannot match
+  // Use new random data each time, so that data left on the disk by an earlier probe cannot pass the comparison.
+  const uint64_t seed = random_u64();
   for (size_t at = 0; at < kProbeBytes; at += sizeof(uint64_t)) {
     const uint64_t word = mix64(seed + at);
     std::memcpy(out.data() + at, &word, sizeof word);
@@ -48,7 +49,9 @@ int probe_once(DiskIo& io, bool direct_io) {
 int probe_disk(DiskIo& io, bool direct_io) {
   int result = probe_once(io, direct_io);
   if (result == -EINVAL && direct_io) return probe_disk(io, /*direct_io=*/false);  // O_DIRECT is not supported
-  // EBADMSG belongs to ErrnoClass::check too, but is not retried: one read of wrong data fails the probe.
+  // Repeat the probe after an error that may indicate a disk failure (ErrnoClass::check), because another attempt may
+  // avoid a bad block. Do not repeat it after EBADMSG, although that errno is in the same class: a disk that has
+  // returned wrong data once fails the probe.
   for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
        ++attempt) {
     result = probe_once(io, direct_io);
@@ -56,7 +59,8 @@ int probe_disk(DiskIo& io, bool direct_io) {
   return result;
 }
 
-// A due probe is not cancelled: a read from a healthy part of the disk may complete before the probe starts.
+// Does not reset the count once it has reached the threshold for a probe. Otherwise a read from a healthy part of the
+// disk, completing just before the probe starts, would cancel the probe.
 void DiskProber::record_good_read() {
   uint32_t bad = consecutive_bad_reads_.load(std::memory_order_relaxed);
   while (bad != 0 && bad < kBadReadsBeforeProbe && !consecutive_bad_reads_.compare_exchange_weak(bad, 0)) {
@@ -67,7 +71,7 @@ bool DiskProber::record_bad_read() { return consecutive_bad_reads_.fetch_add(1) 
 
 bool DiskProber::record_failed_write(int result) {
   if (errno_class(-result) != ErrnoClass::check) return false;
-  consecutive_bad_reads_.store(kBadReadsBeforeProbe);  // makes a probe due
+  consecutive_bad_reads_.store(kBadReadsBeforeProbe);  // raise the count to the threshold that requests a probe
   return true;
 }
 
@@ -77,7 +81,8 @@ void DiskProber::probe_if_due() {
   next_probe_ns_ = now_ns + kProbeIntervalNs;
   consecutive_bad_reads_.store(0);
   const int result = probe();
-  // Other errors need no action here: DiskIo has reported them to DiskFence, which ignores them or fences at once.
+  // Fence the disk if the probe read wrong data, or failed with an errno such as EIO. Other errors need no action here,
+  // because DiskIo has already reported them to DiskFence, which either ignores them or fences at once.
   if (result == -EBADMSG) {
     fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
   } else if (errno_class(-result) == ErrnoClass::check) {

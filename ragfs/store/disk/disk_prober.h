@@ -1,13 +1,15 @@
-// DiskProber: tests whether the disk returns the data written to it, and fences it if not.
+// DiskProber: tests whether the disk returns the data written to it. If the disk does not, DiskProber fences it (takes
+// it out of service).
 //
-// DiskFence checks the directory with fstat(), which misses some failures. A disk that drops writes, or a striped
-// volume with one failed disk, may report success for every call. fstat() also succeeds on an ext4 file system that was
-// forcibly shut down and fails all I/O.
+// This test is needed because DiskFence only calls fstat() on the directory, which misses some failures. A disk that
+// drops writes, or a striped volume with one failed disk, may report success for every call. fstat() also succeeds on
+// an ext4 file system that was forcibly shut down and fails all I/O.
 //
-// A probe writes a file, syncs it, reads it back (with O_DIRECT where supported) and compares the bytes. It becomes due
-// after several consecutive bad reads, or after a bucket write failed with EIO or similar (ErrnoClass::check). A read
-// is bad if it fails with such an errno, is too short, or returns an invalid disk record. A bad read alone never fences
-// the directory. The Reclaimer's background pass runs the probes that are due.
+// A probe writes a file, syncs it, reads it back (with O_DIRECT where supported) and compares the bytes. A probe
+// becomes due (is requested) after several consecutive bad reads, or after a bucket write has failed with EIO or a
+// similar errno (ErrnoClass::check). A read is bad if it fails with such an errno, is too short, or returns an invalid
+// disk record. Bad reads only request a probe; they do not fence the disk themselves. The Reclaimer's background thread
+// runs the requested probes.
 //
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once
@@ -34,13 +36,14 @@ class DiskProber {
 
   // Resets the count of consecutive bad reads, unless a probe is already due.
   void record_good_read();
-  // These two return true if a probe is due. The caller then wakes the thread that calls probe_if_due().
+  // record_bad_read() and record_failed_write() return true if a probe is due. The caller must then wake the thread
+  // that calls probe_if_due().
   [[nodiscard]] bool record_bad_read();
   [[nodiscard]] bool record_failed_write(int result);  // `result` is the negated errno
 
-  // Runs a due probe, at most one every 10 s, and fences the directory if it fails.
+  // Runs a probe if one has been requested, but at most once in 10 s. Fences the disk if the probe fails.
   void probe_if_due();
-  // Runs a probe now, without fencing. See probe_disk().
+  // Runs a probe now, and leaves it to the caller to act on the result. See probe_disk() for the result.
   int probe() { return probe_disk(io_, buckets_.direct()); }
 
  private:

@@ -18,7 +18,8 @@ namespace {
 constexpr int64_t kReapIntervalMs = 20;
 }  // namespace
 
-// The state of one read. It is shared with the pool or the ring, because the caller may time out first.
+// The state of one read. The caller shares its ownership with the thread pool or the io_uring ring that performs the
+// read, because the caller may time out and return while the read is still running.
 struct DiskReader::Request {
   Request(const DiskIndexEntry& entry_in, std::shared_ptr<Bucket> bucket_in, size_t alignment = kBlockBytes)
       : entry(entry_in),
@@ -26,7 +27,8 @@ struct DiskReader::Request {
         start(entry.offset / kBlockBytes * kBlockBytes),
         buffer(round_up(uint64_t{entry.offset} + entry.size, kBlockBytes) - start, alignment) {}
 
-  // The length to read: whole blocks, as direct I/O requires, but none after the last block of the data file.
+  // Returns the number of bytes to read. Direct I/O requires whole blocks, so the length is rounded up, but it never
+  // extends beyond the last block of the data file.
   uint64_t bytes() const {
     return std::min(start + buffer.capacity(), round_up(bucket->data_bytes, kBlockBytes)) - start;
   }
@@ -66,21 +68,23 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
   std::shared_ptr<OwnedFd> fd;  // find() sets it only if the data file is already open
   std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
-  // The bucket was evicted, which deletes its meta file (the list of its records). A restart cannot recover the record,
-  // so a later erase needs no tombstone and the index entry can be dropped.
+  // The bucket was evicted, so drop the index entry. That is safe because eviction has deleted the meta file (the list
+  // of the bucket's records). A restart therefore cannot recover the record, and a later erase of the key needs no
+  // tombstone (a logged delete).
   if (bucket == nullptr) {
     index_.drop(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
-  // The data file is missing, but the meta file may still list the record. If the data file reappears, a restart
-  // recovers the record. The entry is therefore only hidden: an erase must find it in order to log a tombstone.
+  // The data file is missing. Mark the index entry as unreadable, but keep it. The meta file may still list the record,
+  // so a restart would recover the record if the data file reappears. A later erase of the key must therefore still
+  // find the entry, in order to log a tombstone.
   if (bucket->gone.load()) {
     index_.mark_unreadable(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
   if (fd != nullptr && !buckets_.direct()) {
-    // Try the page cache first; read_cached() fails unless all bytes are there. Only direct I/O needs a block-aligned
-    // buffer.
+    // With buffered I/O, try the page cache first. read_cached() fails unless all bytes are there. The buffer gets only
+    // the normal alignment, because only direct I/O needs a block-aligned buffer.
     Request cached(*entry, std::move(bucket), alignof(std::max_align_t));
     cached.result = io_.read_cached(fd->get(), cached.buffer.data(), cached.bytes(), cached.start);
     if (cached.result >= 0) return validate(cached, key);
@@ -100,12 +104,15 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
 
 bool DiskReader::stalled() {
   if (!progress_.stalled()) return false;
-  reap();  // a ring read whose caller timed out may have completed
+  // An io_uring read whose caller has timed out counts as running until reap() collects it. Collect such reads and test
+  // again, because they may have completed.
+  reap();
   return progress_.stalled();
 }
 
-// Uses io_uring only if the file is already open, because open() can block. The pool repeats a ring read that was
-// short, interrupted, or rejected because of O_DIRECT.
+// Runs the read with io_uring on the caller's thread, or else in the thread pool. io_uring is used only if the file is
+// already open, because open() could block the caller. If the io_uring read is short, is interrupted, or is rejected
+// because of O_DIRECT, the thread pool repeats it.
 ReadPool::Outcome DiskReader::submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                                      Deadline deadline) {
   const auto read_in_pool = [&] {
@@ -145,7 +152,7 @@ void DiskReader::read_blocking(Request& request) {
   const std::string name = bucket_data_name(request.bucket->id);
   request.result = io_.read(fd->get(), request.buffer.data(), request.bytes(), request.start, name);
   if (request.result != -EINVAL || !buckets_.direct()) return;
-  // Some file systems accept O_DIRECT in open() and reject it only in the read.
+  // Some file systems accept O_DIRECT in open(), and reject it only in the read. Switch to buffered I/O and read again.
   buckets_.disable_direct();
   OwnedFd buffered;
   request.result = io_.open(name, O_RDONLY, buffered);
@@ -162,8 +169,8 @@ std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view k
     index_.mark_unreadable(entry.hash, entry.bucket);
     return miss(DiskCounter::vanished_files);
   }
-  // The error may be transient, so the entry stays readable. Only an errno that may indicate a disk failure, such as
-  // EIO, counts as a bad read.
+  // The read has failed. Leave the index entry readable, because the error may be transient. Count the read as bad,
+  // which may lead to a test of the disk, only if the errno may indicate a disk failure, as EIO does.
   if (request.result < 0) {
     if (errno_class(static_cast<int>(-request.result)) == ErrnoClass::check) record_bad_read();
     return miss(DiskCounter::read_errors);
@@ -182,7 +189,7 @@ std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view k
     record_bad_read();
     return miss(DiskCounter::corrupt_records);
   }
-  if (record->key != key) return miss(DiskCounter::misses);  // hash collision
+  if (record->key != key) return miss(DiskCounter::misses);  // another key has the same hash
   if (is_expired(record->info.expires_at_ms)) return miss(DiskCounter::expired);
   prober_.record_good_read();
   counters_.add(DiskCounter::hits);

@@ -1,8 +1,9 @@
 // DiskReader: serves a lookup with one aligned read, and verifies the record's checksum, generation and key.
 //
-// It uses the first method that applies: a non-blocking read from the page cache (buffered I/O only), io_uring on the
-// caller's thread, or the thread pool. With each of them the caller returns at its deadline even if the disk hangs.
-// At most `read_threads` callers wait for a stalled disk (read_progress.h). Every failure is a miss.
+// It uses the first of these methods that applies: a non-blocking read from the page cache (buffered I/O only),
+// io_uring on the caller's thread, or the thread pool. With each method, the caller returns at its deadline even if the
+// disk hangs. While the disk is stalled, which means that no read completes (read_progress.h), at most `read_threads`
+// callers wait for it. Every failure is returned as a miss.
 //
 // Thread-safety: stop() is called once; all other methods may be called from any thread.
 #pragma once
@@ -25,7 +26,9 @@ struct DiskHit {
   uint64_t generation = 0;
   int64_t expires_at_ms = 0;  // Unix time; 0 = never
   uint8_t flags = 0;          // DiskRecord::flags
-  uint8_t hits = 0;           // since the record was written, including this read; decides promotion to memory
+  // The number of hits since the record was written, including this read. The caller uses it to decide whether to
+  // promote the object to memory.
+  uint8_t hits = 0;
 };
 
 class DiskReader {
@@ -46,7 +49,7 @@ class DiskReader {
 
   ReadPool::Outcome submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                            Deadline deadline);
-  // Whether reads are in flight but none has completed recently (read_progress.h).
+  // Returns true if reads are in flight, but none has completed recently (read_progress.h).
   bool stalled();
   void read_blocking(Request& request);
   std::optional<DiskHit> validate(Request& request, std::string_view key);

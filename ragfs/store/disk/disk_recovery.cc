@@ -26,7 +26,8 @@ std::optional<uint32_t> parse_bucket_id(std::string_view name, std::string_view 
   return id;
 }
 
-// Incomplete and quarantined buckets count too, because their files may remain.
+// Returns an ID above that of every bucket in `names`. Incomplete and quarantined buckets count too, because their
+// files may remain, and a new bucket must not reuse their names.
 uint32_t first_unused_bucket_id(const std::vector<std::string>& names) {
   uint32_t next_id = 0;
   for (const std::string& name : names) {
@@ -37,8 +38,9 @@ uint32_t first_unused_bucket_id(const std::vector<std::string>& names) {
   return next_id;
 }
 
-// BucketWriter commits a bucket by renaming its .tmp file to .meta. Without a .meta file, it is incomplete.
-// Returns the bucket's ID if `name` is left from such a write.
+// Returns the bucket's ID if the file `name` is left from an interrupted write of a bucket. BucketWriter completes a
+// bucket by renaming its .tmp file to .meta. A .tmp file, or a .data file without a .meta file, therefore belongs to an
+// incomplete bucket. `with_meta` holds the IDs that have a .meta file.
 std::optional<uint32_t> incomplete_bucket_id(std::string_view name, const std::set<uint32_t>& with_meta) {
   const std::optional<uint32_t> data = parse_bucket_id(name, ".data");
   if (data && !with_meta.contains(*data)) return data;
@@ -88,8 +90,9 @@ Result<uint32_t> DiskRecovery::scan_directory() {
   return first_unused_bucket_id(names);
 }
 
-// An attach or an unclean shutdown may follow a disk failure, so the disk must then pass a write and read-back test.
-// Without an owner record, it is unknown how the previous run ended.
+// Requires the disk to pass a write and read-back test after an attach or an unclean shutdown, because both may follow
+// a disk failure. The test also runs if the owner record (the file OWNER) is missing, because it is then unknown how
+// the previous run ended.
 Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
   Result<void> begun = directory.begin_run(io_);
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
@@ -107,8 +110,9 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
 Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
   RAGFS_ASSIGN_OR_RETURN(TombstoneLog::Loaded loaded, discards_buckets() ? TombstoneLog::Loaded() : tombstones.load());
   if (loaded.damaged || (loaded.missing && !bucket_ids_.empty())) {
-    // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
-    // them.
+    // Without an intact tombstone log, any bucket may contain records that were deleted. Quarantine all buckets before
+    // the new log is written. Otherwise the next run could find these buckets next to an intact log, and serve the
+    // deleted records.
     for (const uint32_t id : bucket_ids_) {
       if (files_.quarantine(id, "the tombstone log is damaged or missing, so deleted records cannot be identified")) {
         continue;
@@ -120,8 +124,9 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
     }
     bucket_ids_.clear();
   }
-  // While this Window exists, the index remembers the deletes of all keys and rejects their records. Adding the logged
-  // tombstones therefore keeps recover_bucket() from indexing a record that an earlier run deleted.
+  // While this Window exists, the index remembers the deletes of all keys, and refuses to insert the deleted records.
+  // Add the logged tombstones to those deletes, so that recover_bucket() does not index a record that an earlier run
+  // has deleted.
   PendingTombstones& pending = index_.pending_tombstones();
   window_ = std::make_unique<PendingTombstones::Window>(pending);
   for (const Tombstone& tombstone : loaded.tombstones) pending.add(tombstone.hash, tombstone.generation);
@@ -153,20 +158,23 @@ void DiskRecovery::join() {
   if (thread_.joinable()) thread_.join();
 }
 
-// A directory without an owner record is emptied even if the tier is closing. After a short command such as
-// `ragfs doctor`, the next run would otherwise report the remaining buckets as damaged, and keep them in quarantine.
+// Recovery normally stops when the tier is closing. In a directory without an owner record, however, it goes on until
+// it has deleted all buckets, and only a fence stops it. The directory has a new ID by now, so the next run would
+// report any remaining bucket as damaged, and keep it in quarantine. This matters for a short command, such as `ragfs
+// doctor`, which closes the tier soon after opening it.
 bool DiskRecovery::should_stop() const {
   return had_owner_ ? status_.closing_or_fenced() : status_.state() == DiskState::fenced;
 }
 
-// The newest buckets come first because they are the most likely to be read.
+// Recovers the newest buckets first, because they are the most likely to be read.
 void DiskRecovery::run() {
   const int64_t began_ns = config_.clock->monotonic_ns();
   while (!had_owner_ && files_.remove_one_quarantined()) {
   }
   auto id = bucket_ids_.rbegin();
   while (id != bucket_ids_.rend() && !should_stop()) recover_bucket(*id++);
-  // The remaining buckets are not in the index, but the next run may recover them.
+  // If recovery has stopped early, register the remaining buckets as strays. They are not in the index, but the next
+  // run may recover them, so deletes must still be logged for their keys.
   for (; id != bucket_ids_.rend(); ++id) files_.add_stray(*id);
   window_.reset();
   duration_ns_.store(config_.clock->monotonic_ns() - began_ns);

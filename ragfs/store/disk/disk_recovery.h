@@ -1,14 +1,17 @@
 // DiskRecovery: rebuilds the index from the files that earlier runs left in the directory.
 //
 // prepare() does the work that must precede the first request: it deletes the files of interrupted writes, records the
-// start of this run and loads the tombstone log. A background thread then indexes the buckets while the tier is already
-// serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is left unchanged,
-// because the error may be transient. It becomes a stray (bucket_files.h): it is not in the index, but a later run may
-// recover it. While a stray exists, every erase therefore logs a tombstone, even for a key that is not in the index.
+// start of this run, and loads the tombstones (the logged deletes). A background thread then indexes the buckets while
+// the tier is already serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is
+// left unchanged, because the error may be transient. That bucket becomes a stray (bucket_files.h): it is not in the
+// index, but a later run may recover it. While a stray exists, every erase therefore logs a tombstone, even for a key
+// that is not in the index.
 //
-// With DiskTierConfig::attach, the background thread deletes the buckets instead. Keys may have been erased while the
-// disk was out of service, and the directory has no tombstones for them. The thread also deletes the buckets, and the
-// quarantined files, of a directory without an owner record, because the ID that validates them is lost.
+// In two cases, the background thread deletes the buckets instead of indexing them:
+// - An operator puts the disk back into service (DiskTierConfig::attach). Keys may have been erased while the disk was
+//   out of service, and the directory has no tombstones for them.
+// - The owner record (the file OWNER) is missing. It held the directory's ID, without which the buckets cannot be
+//   validated. In this case, the thread also deletes the quarantined files.
 //
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once
@@ -44,11 +47,13 @@ class DiskRecovery {
         buckets_(buckets),
         files_(files) {}
 
-  // Also starts `tombstones`. Returns the first unused bucket ID. Errors: full, read_only, io.
+  // Does the work that must precede the first request, and starts the log `tombstones`. Returns the first unused bucket
+  // ID. Errors: full, read_only, io.
   Result<uint32_t> prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober);
   // Starts the thread, which calls `on_finished` at its end.
   void start(std::function<void()> on_finished);
-  // Waits for the thread, which exits early if the tier is fenced, or if it is closing and had an owner record.
+  // Waits for the thread. The thread exits early if the disk is fenced. It also exits early if the tier is closing,
+  // unless it is emptying a directory that had no owner record.
   void join();
 
   // 0 until recovery has finished.
@@ -61,7 +66,8 @@ class DiskRecovery {
   Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
   // Loads the logged tombstones and starts the log. If the log is damaged or missing, quarantines all buckets.
   Result<void> open_log(TombstoneLog& tombstones);
-  // For a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
+  // Frees space on a full disk by deleting a quarantined file, or else the oldest bucket. Returns false if it can do
+  // neither.
   bool free_some_space();
   bool discards_buckets() const { return config_.attach || !had_owner_; }
   bool should_stop() const;
@@ -78,7 +84,7 @@ class DiskRecovery {
   BucketFiles& files_;
 
   bool had_owner_ = false;            // set by prepare()
-  std::vector<uint32_t> bucket_ids_;  // to recover, oldest first
+  std::vector<uint32_t> bucket_ids_;  // the buckets to recover, oldest first
   // Keeps deleted records out of the index, whether they were deleted in an earlier run or during recovery.
   std::unique_ptr<PendingTombstones::Window> window_;
   std::atomic<int64_t> duration_ns_{0};

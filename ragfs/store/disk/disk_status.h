@@ -27,7 +27,7 @@ class DiskStatus {
   DiskState state() const;
   // True if new I/O may start: the state is serving or recovering.
   bool usable() const;
-  // The `unavailable` error for an operation that was rejected because the tier is not usable.
+  // Returns the `unavailable` error for an operation that was rejected because the tier is not usable.
   std::unexpected<Error> unavailable() const;
 
   bool closing_or_fenced() const { return closing_.load() || fence_.fenced(); }

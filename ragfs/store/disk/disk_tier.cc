@@ -92,12 +92,12 @@ std::optional<DiskHit> DiskTier::read(std::string_view key, uint64_t hash, Deadl
 
 bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
   const DiskIndex::Removed removed = index_->remove(hash, generation);
-  // A tombstone is needed only if the key may be on disk:
-  // - in_flight: the key is being written, or recovery is running and may not have indexed it yet;
-  // - was_indexed: a bucket in service lists it;
+  // A tombstone (a logged delete) is needed only if a record of the key may be on disk. That is so in three cases:
+  // - in_flight: the key is being written, or recovery is running and may not have indexed the key yet;
+  // - was_indexed: a bucket in service lists the key;
   // - the directory has a stray bucket, which is not in the index but which a later run could recover.
   if (!removed.in_flight && !removed.was_indexed && !files_->has_strays()) return true;
-  // Do not wait for a disk that is out of service. The tombstone stays pending.
+  // If the disk is out of service, queue the tombstone, but do not wait until it is written.
   const bool wait = status_.usable();
   const bool written = tombstones_->append(hash, generation, wait ? deadline : Deadline::in_ms(0));
   if (tombstones_->records() > config_.max_tombstones) reclaimer_->wake();
@@ -144,7 +144,8 @@ bool DiskTier::check_for_hangs() {
 }
 
 bool DiskTier::release() {
-  // Checked first: a caller that arrives later sees the fence and takes no descriptor.
+  // Test for running callers before the descriptors are released. A caller that arrives after this test sees the fence
+  // and takes no descriptor, so an idle tier stays idle.
   const bool idle = callers_.load() == 0 && reader_->reap() == 0;
   index_->disable();
   index_->free_memory();
@@ -168,8 +169,9 @@ void DiskTier::close(Deadline deadline) {
   reclaimer_->stop();
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
-  // After an unclean shutdown, the next run tests the disk. A failed write of a tombstone suggests a bad disk. An
-  // interrupted recovery counts only as a precaution.
+  // Mark the shutdown as clean only if nothing suggests a bad disk, because the next run tests the disk only after an
+  // unclean shutdown. A tombstone that could not be written suggests a bad disk. An interrupted recovery does not, but
+  // it also counts as unclean, as a precaution.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");
   if (!clean) {

@@ -7,7 +7,8 @@
 //   DiskRecovery   rebuilds the index at startup             DiskProber    detects silent disk failures
 //
 // If the disk fails or hangs, reads are misses and writes return an error. SecondTier decides what to write and when.
-// docs/guides/disk-cache.md describes operation, and docs/internals/formats.md the files.
+// docs/internals/design.md, section 8, defines the terms record, generation, tombstone and fence.
+// docs/guides/disk-cache.md describes the operation of the tier, and docs/internals/formats.md describes its files.
 //
 // Thread-safety: all methods, including close(), may be called from any thread.
 #pragma once
@@ -42,13 +43,14 @@ class DiskTier {
 
   // Returns nullopt for a miss, and for every failure.
   std::optional<DiskHit> read(std::string_view key, uint64_t hash, Deadline deadline);
-  // Checks the index only.
+  // Returns true if the index has a record with this key hash. It does not access the disk.
   bool contains(uint64_t hash) { return index_->peek(hash).has_value(); }
 
-  // Writes the records as one bucket, evicting first if necessary, and returns how many became readable. Blocks until
-  // the bucket is durable. The sum of DiskRecord::disk_bytes() must not exceed max_record_bytes().
-  // A record that is erased during the call never becomes readable. A delete that came before the call is detected
-  // through `is_live`. It is called once per record and must return false if the key was deleted or replaced.
+  // Writes the records as one bucket, and returns how many of them became readable. Evicts older buckets first if space
+  // is needed. Blocks until the bucket is durable. The sum of DiskRecord::disk_bytes() must not exceed
+  // max_record_bytes().
+  // A record whose key is erased during the call never becomes readable. The tier does not know of erases before the
+  // call, so it calls `is_live` once per record. `is_live` must return false if the key was deleted or replaced.
   // Errors: unavailable (fenced, suspended or closed), full, io.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live) {
     return writer_->write(records, is_live);
@@ -56,15 +58,16 @@ class DiskTier {
   uint64_t max_record_bytes() const { return config_.bucket_bytes - kBlockBytes; }
 
   // Deletes all records of `hash` up to and including `generation`. If such a record may be on disk, also logs a
-  // tombstone and waits for it. Returns false if the tombstone is not written by the deadline. A crash could then bring
-  // the record back. That is safe, because the cache revalidates all entries after a restart.
+  // tombstone and waits until it is written. Returns false if the tombstone is not written by the deadline. After a
+  // crash, the next run could then recover the deleted record. That causes no stale read, because the cache revalidates
+  // all entries after a restart.
   bool erase(uint64_t hash, uint64_t generation, Deadline deadline);
 
   // Physically removes all keys that start with one of `prefixes`, including records that were already deleted. Every
-  // bucket that contains one is removed, and its other records are passed to DiskTierEvents::reinsert. Quarantined
-  // files (damaged buckets, renamed to `*.bad`) are removed too. Waits for recovery first. Returns the number of live
-  // records purged.
-  // Errors: timeout (retry), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
+  // bucket that contains such a key is removed, and its other records are passed to DiskTierEvents::reinsert.
+  // Quarantined files (damaged buckets, renamed to `*.bad`) are removed too. Waits for recovery first. Returns the
+  // number of purged records that had not been deleted before.
+  // Errors: timeout (call it again), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
   // True if the directory has a DRAIN file. Blocks if the disk hangs.
@@ -74,9 +77,10 @@ class DiskTier {
   // Suspends the tier while a system call hangs, and resumes it afterwards. A suspended tier starts no new I/O.
   // Returns true if it is suspended. SecondTier's control thread calls this periodically.
   bool check_for_hangs();
-  // After a fence: frees the index and closes the descriptors that are not in use. A running read or purge may still
-  // hold descriptors, so call this repeatedly. Returns true if all are closed. The result is reliable only after
-  // DiskTier::close() has returned, because the tier's own threads also hold descriptors.
+  // Call this after a fence. It frees the index, and closes the descriptors that are not in use. A running read or
+  // purge may still hold descriptors, so call it repeatedly until it returns true, which means that all descriptors are
+  // closed. That result is reliable only after DiskTier::close() has returned, because the tier's own threads also hold
+  // descriptors.
   bool release();
   // Stops all threads. Marks the directory as clean if recovery finished and all tombstones are durable. Idempotent.
   void close(Deadline deadline);
@@ -116,7 +120,7 @@ class DiskTier {
   OwnedDirectory directory_;
   BucketSet buckets_;
   DiskProber prober_;
-  // Created by start(). Some are null in the destructor if start() failed.
+  // start() creates the following components. If start() has failed, some of them are null when the destructor runs.
   std::unique_ptr<TombstoneLog> tombstones_;
   std::unique_ptr<BucketFiles> files_;
   std::unique_ptr<DiskRecovery> recovery_;

@@ -1,15 +1,18 @@
 // FenceRule: test switches that each disable one rule of disk failure handling (docs/internals/design.md 8.1).
 //
 // A test disables a rule with FenceRuleSwitch to show that the rule is needed. Without RAGFS_TEST_HOOKS, fence_rule()
-// is the constant `true`. The comment on each rule states the normal behavior, with the rule enabled. A rule marked
-// "(mutant)" has no switch in the product code; a patch in tests/mutants adds one.
+// is the constant `true`. The comment on each rule states the normal behavior, with the rule enabled. The product code
+// never tests a rule that is marked "(mutant)". A patch in tests/mutants adds that test, together with the wrong
+// behavior.
 //
-// A "check" (disk_fence.h) decides whether an error means that the disk has failed. It calls fstat on the cache
-// directory, and fences the disk if that fails too. After a failed open or modifying call, it calls syncfs first. That
-// forces a journal write, which makes XFS on a dead device shut down, so that fstat fails. The result of syncfs is
-// ignored, because a single bad block on a healthy disk also makes it fail.
+// To "fence" a disk is to take it out of service. A "check" (disk_fence.h) decides whether an error means that the disk
+// has failed. The check calls fstat on the cache directory, and fences the disk if fstat fails too. After a failed open
+// or modifying call, the check calls syncfs first. syncfs forces a journal write, which makes XFS on a dead device shut
+// down, so that fstat fails. The result of syncfs is ignored, because a single bad block on a healthy disk also makes
+// syncfs fail.
 //
-// Reads and offload skip a "suspended" directory until its hung system call returns.
+// A directory is "suspended" while one of its system calls hangs. Reads and offload (the writing of objects that were
+// evicted from memory) skip the directory until that call returns.
 //
 // Thread-safety: all functions may be called from any thread.
 #pragma once

@@ -14,7 +14,7 @@ constexpr std::string_view kFixedFileNames[] = {
     kLockFileName,           kOwnerFileName, kOwnerTemporaryName,       kTombstoneFileName,
     kTombstoneTemporaryName, kProbeFileName, DiskTierConfig::kDrainName};
 
-// For example "0000002a.data". Avoids fmt because it runs for every read.
+// Returns a name such as "0000002a.data". This function runs for every disk read, so it avoids the cost of fmt.
 std::string bucket_file_name(uint32_t id, std::string_view suffix) {
   std::string name(kBucketIdDigits, '0');
   for (size_t at = kBucketIdDigits; id != 0; id >>= 4) name[--at] = kBucketIdAlphabet[id & 15];

@@ -1,7 +1,8 @@
 // The names of all files that the disk tier keeps in a cache directory (docs/internals/formats.md).
 //
-// A new kind of file must be added to is_cache_file_name(). Otherwise a directory that contains such a file is
-// rejected after it has lost its owner record.
+// When you add a new kind of file, also add it to is_cache_file_name(). If the file OWNER has been deleted,
+// OwnedDirectory accepts a directory only if that function knows every name in it. A directory with the new file would
+// otherwise be rejected.
 //
 // Thread-safety: pure functions.
 #pragma once

@@ -20,7 +20,9 @@ std::optional<bool> is_mount_point(const std::filesystem::path& path) {
   if (::statx(AT_FDCWD, path.c_str(), 0, 0, &found) == 0 && (found.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0) {
     return (found.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
   }
-  // For Linux before 5.8. This misses a bind mount within one file system, which is the same disk anyway.
+  // Linux before 5.8 does not report mount points in statx(), so compare the device with that of the parent. This
+  // comparison misses a bind mount within one file system. That is harmless, because the same disk is used with and
+  // without such a mount.
   struct stat own = {};
   struct stat parent = {};
   if (::stat(path.c_str(), &own) != 0) return errno == ENOENT ? std::optional(false) : std::nullopt;
@@ -58,7 +60,8 @@ std::string MountCheck::record_path(const std::string& mount_point) const {
   return fmt::format("{}/disk-mount-{:016x}", state_dir_, hash64(mount_point));
 }
 
-// The directory is synced, because the first start without the disk often follows a power failure.
+// Syncs the state directory, so that the new record survives a power failure. That matters because the first start
+// without the disk often follows a power failure.
 void MountCheck::record(const std::string& mount_point) {
   if (!state_dir_.empty()) {
     const std::string path = record_path(mount_point);
@@ -66,7 +69,7 @@ void MountCheck::record(const std::string& mount_point) {
     PosixFiles& files = PosixFiles::system();
     const OwnedFd file(files, files.openat(AT_FDCWD, path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
     if (file) {
-      (void)write_fully(files, file.get(), mount_point + "\n");  // for operators
+      (void)write_fully(files, file.get(), mount_point + "\n");  // only for operators; RAGFS never reads it
       const OwnedFd parent(files, files.openat(AT_FDCWD, state_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
       if (parent) (void)files.fsync(parent.get());
       return;

@@ -55,8 +55,10 @@ Result<void> check_directory_without_owner(const std::string& path, const std::v
 
 }  // namespace
 
-// A forked child must not keep the lock. fork() is not blocked (DeferFork) during the open(), because a disk can hang.
-// A child that is forked before the guard exists therefore keeps the descriptor, which release() unlocks explicitly.
+// Registers the descriptor with close_on_fork(), because a forked child must not keep the lock. The open() does not run
+// inside a DeferFork, because a hung disk would then block fork(). A child that is forked between the open() and the
+// registration therefore keeps a copy of the descriptor. release() unlocks explicitly, so that such a copy does not
+// keep the lock alive.
 int OwnedDirectory::LockHandle::open(DiskIo& io, const std::string& name, int flags) {
   if (const int result = io.open(name, flags, fd); result < 0) return result;
   guard = close_on_fork(fd.get());
@@ -76,13 +78,13 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   std::vector<std::string> names;
   if (const int result = io.list(names); result < 0) return step_failed(result, path, "listing the directory");
   const Result<void> usable_without_owner = check_directory_without_owner(path, names, locked);
-  // Reject the directory before LOCK is created, so that it stays unchanged.
+  // If the directory must be rejected, do so before the file LOCK is created, so that the directory stays unchanged.
   const bool lists_owner = std::ranges::count(names, kOwnerFileName) != 0;
   if (!lists_owner) RAGFS_RETURN_IF_ERROR(usable_without_owner);
   RAGFS_RETURN_IF_ERROR(opened.lock_file(io, path));
   if (lists_owner) RAGFS_RETURN_IF_ERROR(opened.read_owner(io, path));
   if (!opened.had_owner_) {
-    RAGFS_RETURN_IF_ERROR(usable_without_owner);  // the record may have been deleted after the listing
+    RAGFS_RETURN_IF_ERROR(usable_without_owner);  // the file OWNER may have been deleted since the listing
     opened.disown_contents();
   }
   opened.owner_.boot_hash = boot_hash();  // informational; recovery does not use it
@@ -91,7 +93,8 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   return opened;
 }
 
-// The lock has its own descriptor, because DiskIo's stays open in a child of fork(), and while a system call hangs.
+// Opens a separate descriptor for the lock. DiskIo's descriptor of the directory would hold the lock for too long,
+// because it stays open in a child of fork(), and also while a system call hangs.
 Result<int> OwnedDirectory::lock_directory(DiskIo& io, const std::string& path) {
   if (const int result = directory_lock_.open(io, ".", O_RDONLY | O_DIRECTORY); result < 0) {
     return step_failed(result, path, "opening the directory");
@@ -129,7 +132,8 @@ Result<void> OwnedDirectory::read_owner(DiskIo& io, const std::string& path) {
 
 void OwnedDirectory::disown_contents() { owner_.store = random_id(); }
 
-// Unlocks explicitly: a child that was just forked may not have closed its copies of the descriptors yet.
+// Unlocks explicitly instead of only closing the descriptors. A child that was just forked may not have closed its
+// copies of the descriptors yet, and those copies would keep the locks alive.
 void OwnedDirectory::release(DiskIo& io) {
   if (locked_by_ == ::getpid()) {
     if (file_lock_.fd) (void)io.set_lock(file_lock_.fd.get(), F_UNLCK);

@@ -3,14 +3,16 @@
 // The owner record (the file OWNER) holds the directory's random ID, which ties buckets and tombstones to this
 // directory. It also shows whether the previous run shut down cleanly.
 //
-// A job that deletes old files can remove the record. A directory without one is therefore accepted if every name in
-// it is one of ours (file_names.h). It gets a new ID, and counts as not shut down cleanly. If such a directory contains
-// any other name, it is rejected and left unchanged.
+// A cleaning job that deletes old files can remove the owner record. A directory without that record is therefore
+// accepted if it contains only names that the disk tier creates (file_names.h). The directory then gets a new ID, and
+// is treated as if it had not been shut down cleanly. If a directory without the record contains any other name, it is
+// rejected and left unchanged.
 //
 // Two locks keep other processes out:
-// - An flock() on the directory itself stays effective whichever files are deleted.
-// - An OFD lock on the file LOCK excludes RAGFS 0.6, which takes only that lock. It also excludes the other hosts of a
-//   network file system, where the lock of a directory usually applies to one host only.
+// - An flock() on the directory itself. It stays effective even if a cleaning job deletes all files.
+// - An open file description (OFD) lock on the file LOCK. It excludes RAGFS 0.6, which takes only that lock. On a
+//   network file system, it also excludes other hosts, because the lock of a directory usually applies to one host
+//   only.
 //
 // Thread-safety: one thread at a time.
 #pragma once
@@ -35,7 +37,8 @@ class OwnedDirectory {
   // Durably marks the directory as in use. May be retried after an error. Errors: full, read_only, io.
   Result<void> begin_run(DiskIo& io) { return write(io); }
 
-  // Gives the directory a new ID. Once begin_run() has stored it, no run accepts its present buckets and tombstones.
+  // Gives the directory a new ID. Once begin_run() has stored the new ID, no run accepts the buckets and tombstones
+  // that were written with the previous ID.
   void disown_contents();
 
   const OwnerRecord& owner() const { return owner_; }
@@ -45,8 +48,8 @@ class OwnedDirectory {
   bool was_clean() const { return was_clean_; }
   // Unlocks the directory and calls close(). A child of fork() skips the unlock, so that the parent keeps the locks.
   void release(DiskIo& io);
-  // Closes the descriptors of both locks without any other system call. Used after a fence, so that the disk can be
-  // unmounted. A lock ends when no process has its descriptor open.
+  // Closes the descriptors of both locks, and makes no other system call. It is used after a fence, so that the disk
+  // can be unmounted. The kernel releases each lock as soon as no process has its descriptor open.
   void close();
   // Records a clean shutdown. Nothing may be written to the directory afterwards.
   Result<void> mark_clean(DiskIo& io);
@@ -58,14 +61,14 @@ class OwnedDirectory {
     int open(DiskIo& io, const std::string& name, int flags);
     void close();
 
-    ForkGuard guard;  // declared first, so that it lasts until `fd` is closed
+    ForkGuard guard;  // declared first, so that it is destroyed after `fd` is closed
     OwnedFd fd;
   };
 
   // Returns 0, or the negated errno if the file system cannot lock directories. Errors: as for open().
   Result<int> lock_directory(DiskIo& io, const std::string& path);
   Result<void> lock_file(DiskIo& io, const std::string& path);
-  // Sets had_owner_. A missing record is not an error.
+  // Reads the file OWNER, and sets had_owner_ if it exists. A missing file is not an error.
   Result<void> read_owner(DiskIo& io, const std::string& path);
   Result<void> write(DiskIo& io);
 

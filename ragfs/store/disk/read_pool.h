@@ -1,7 +1,7 @@
 // ReadPool: a bounded queue for the blocking reads of one disk.
 //
-// A caller submits a job and waits until its deadline, so a hung disk blocks only the pool's threads. The job may
-// outlive the call and must own everything it uses.
+// A caller submits a job and waits for it, but at most until its deadline. A hung disk therefore blocks only the pool's
+// threads for longer. The job may still run after the caller has returned, so it must own everything that it uses.
 //
 // Thread-safety: stop() by one thread at a time; run() from any thread.
 #pragma once
@@ -27,9 +27,11 @@ class ReadPool {
   ReadPool& operator=(const ReadPool&) = delete;
 
   enum class Outcome : uint8_t { done, timed_out, full, stopped };
-  // Runs `job` on a pool thread and waits for it. After `timed_out`, the job may still run. `give_up` is
-  // polled while waiting, and the result is `timed_out` once it returns true. After `full` (the queue has `max_queued`
-  // jobs, or no thread can be started) or `stopped`, the job never runs.
+  // Runs `job` on a pool thread and waits for it. While it waits, it calls `give_up` periodically. The outcomes are:
+  // - done: the job has finished.
+  // - timed_out: the deadline has passed, or `give_up` has returned true. The job may still run.
+  // - full: the queue has `max_queued` jobs, or no thread can be started. The job never runs.
+  // - stopped: stop() was called. The job never runs.
   Outcome run(std::function<void()> job, Deadline deadline, const std::function<bool()>& give_up);
   // Waits for running jobs and discards queued ones.
   void stop();

@@ -1,4 +1,4 @@
-// ReadProgress: detects that reads are in flight on a disk but none completes.
+// ReadProgress: detects that a disk is "stalled": reads are in flight, but none of them completes.
 //
 // DiskTier stops starting I/O on a hung disk (DiskState::suspended) only after several seconds. Until then, each read
 // would block its caller for the whole read timeout. A server would soon have no free thread, even for requests that do
@@ -16,19 +16,21 @@ namespace ragfs {
 
 class ReadProgress {
  public:
-  // The disk is stalled if no read completes for this long. The shorter time applies while it is saturated, because
-  // more callers are blocked then.
+  // The disk is stalled if no read completes for kStallMs. While the disk is saturated (see the constructor), the
+  // shorter kSaturatedStallMs applies, because more callers are blocked then.
   static constexpr int64_t kStallMs = 500;
   static constexpr int64_t kSaturatedStallMs = 50;
 
   // The disk is saturated while more than `concurrency` reads are in flight.
   ReadProgress(const Clock& clock, uint32_t concurrency) : clock_(clock), concurrency_(concurrency) {}
 
-  // A read in flight. It must exist until the disk has completed the read, even if the caller has timed out.
+  // Counts one read as in flight for the lifetime of this object. The object must exist until the disk has completed
+  // the read, even if the caller has timed out.
   class Read {
    public:
     explicit Read(ReadProgress& progress) : progress_(progress) {
-      // Restart before counting the read. Otherwise stalled() could take the preceding idle period for a stall.
+      // If the disk was idle, restart the timer before this read is counted. Otherwise stalled() could see a read in
+      // flight together with an old timer, and mistake the idle period for a stall.
       if (progress_.in_flight_.load() == 0) progress_.restart_timer();
       progress_.in_flight_.fetch_add(1);
     }
@@ -55,7 +57,8 @@ class ReadProgress {
   const Clock& clock_;
   const uint32_t concurrency_;
   std::atomic<uint32_t> in_flight_{0};
-  std::atomic<int64_t> since_ns_{0};  // the last completion, or the start of the first read after an idle period
+  // The monotonic time at which the last read completed, or at which the first read after an idle period started.
+  std::atomic<int64_t> since_ns_{0};
 };
 
 }  // namespace ragfs

@@ -42,14 +42,15 @@ uint64_t Reclaimer::used_bytes() const {
 
 bool Reclaimer::has_space(uint64_t bytes) {
   uint64_t free = UINT64_MAX;
-  io_.free_bytes(free);  // if this fails, only the capacity applies
+  io_.free_bytes(free);  // if this call fails, only the configured capacity limits the space
   const uint64_t used = used_bytes();
   const bool limited = config_.clock->monotonic_ns() < quota_until_ns_.load();
   const uint64_t capacity = limited ? std::min(config_.capacity_bytes, quota_bytes_.load()) : config_.capacity_bytes;
   return used + bytes <= capacity && free >= config_.min_free_bytes + bytes;
 }
 
-// Rate limited, because otherwise a burst of failing writes would evict everything.
+// Lowers the capacity at most once per second. Each update causes an eviction, which lowers the usage for the next
+// update. Without the rate limit, a burst of failing writes would therefore evict everything.
 void Reclaimer::on_quota_exceeded() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   // quota_until_ns_ - kQuotaDurationNs is the time of the last update.
@@ -96,10 +97,11 @@ Deadline Reclaimer::run_pass() {
     requested = std::exchange(requested_bytes_, 0);
   }
   prober_.probe_if_due();
-  // The margin lets a pass free space even if no writer is waiting, for example after on_quota_exceeded().
+  // Free an eighth of a bucket more than the writers have requested. With this margin, a pass frees space even if no
+  // writer is waiting, for example after on_quota_exceeded() has set the capacity to the current usage.
   const uint64_t target = requested + config_.bucket_bytes / 8;
   bool enough = has_space(target);
-  // The current bucket count bounds the loop, even if writers keep adding buckets.
+  // Limit the evictions by the current number of buckets, so that the loop ends even if writers keep adding buckets.
   for (size_t left = buckets_.count() + 1; !enough && left > 0 && status_.usable(); --left) {
     if (!evict_oldest()) break;
     enough = has_space(target);
@@ -113,23 +115,29 @@ Deadline Reclaimer::run_pass() {
   return Deadline::never();
 }
 
-// A tombstone can be dropped if its generation is below that of every record that is, or may soon be, in a bucket.
+// Asks the tombstone log to drop the tombstones that are no longer needed. A tombstone deletes only records up to its
+// own generation. It is therefore not needed if its generation is below that of every record that is in a bucket, or
+// that is being written to a bucket.
 void Reclaimer::compact_log() {
   if (files_.has_strays()) remove_strays();
   if (files_.has_strays() || status_.recovering()) return;
-  // The compaction runs later. Tombstones added until then have at least this generation, so they are kept.
+  // The log's thread runs the compaction later. Tombstones that are added in the meantime have at least the generation
+  // `latest`. The compaction's threshold is at most `latest`, so it keeps them.
   const uint64_t latest = index_.latest_generation();
-  // Each write in progress registers its lowest generation in a PendingTombstones::Window, and keeps the Window until
-  // its bucket is in buckets_. Reading the Windows before the buckets therefore cannot miss a write that is finishing.
+  // Read the lowest generation of the writes in progress first, and that of the buckets second. Each write registers
+  // its lowest generation in a PendingTombstones::Window, and keeps the Window until its bucket is in buckets_. With
+  // this order, a write that finishes between the two reads is therefore seen by at least one of them.
   const uint64_t oldest_in_progress = index_.pending_tombstones().oldest_generation();
   tombstones_.request_compaction(std::min({latest, oldest_in_progress, buckets_.oldest_generation()}));
   RAGFS_PAUSE_POINT("disk.compact");
-  // Old buckets prevent compaction. Evicting them keeps the log within twice its limit.
+  // Tombstones cannot be dropped while a bucket with older records exists. If the log has grown to twice its limit,
+  // evict the oldest bucket, so that a later compaction can drop more tombstones.
   if (tombstones_.records() > 2 * config_.max_tombstones) evict_oldest();
 }
 
-// A stray bucket is not in the index, but a later run could recover it, so all tombstones must be kept while one
-// exists. If the strays cannot be deleted, fence before the log fills the disk.
+// A stray bucket is not in the index, but a later run could recover it. While a stray exists, all tombstones must
+// therefore be kept, and the tombstone log keeps growing. If the strays cannot be deleted, fence the disk before the
+// log fills it.
 void Reclaimer::remove_strays() {
   const int result = files_.remove_strays();
   if (result < 0 && tombstones_.records() > 4 * config_.max_tombstones) {
@@ -148,7 +156,8 @@ bool Reclaimer::evict_oldest() {
   files_.read_meta(bucket->id, meta);
   std::vector<DiskRecord> hot;
   const uint64_t ticket = events_.before_reinsert ? events_.before_reinsert() : 0;
-  // Reinserted records use space again. Limit them to a quarter of the bucket size, so that eviction makes progress.
+  // Keep the records that had a hit, but only up to a quarter of the bucket size. These records are written again, so
+  // without a limit the eviction might free no space.
   if (meta && events_.reinsert) hot = read_records(*bucket, *meta, Select::hot, config_.bucket_bytes / 4);
   remove_bucket(*bucket, meta ? &*meta : nullptr);
   counters_.add(DiskCounter::records_reinserted, hot.size());
@@ -156,9 +165,11 @@ bool Reclaimer::evict_oldest() {
   return true;
 }
 
-// The meta file is durably deleted before the index entries. While a restart could still recover a record, erase()
-// therefore finds it in the index and logs a tombstone. A data file alone is never recovered, but a purge must
-// not succeed while it remains, so it too makes the bucket a stray.
+// Deletes the meta file durably before it drops the index entries. As long as a restart could still recover a record,
+// erase() therefore finds the record in the index and logs a tombstone.
+//
+// If either file cannot be deleted, the bucket becomes a stray (bucket_files.h). A data file without a meta file is
+// never recovered, but it still contains the data, so a purge must not report success while it remains.
 void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
   int result = io_.unlink(bucket_meta_name(bucket.id));
   if (result == -ENOENT) result = 0;
@@ -210,8 +221,9 @@ std::vector<DiskRecord> Reclaimer::read_records(const Bucket& bucket, const Buck
 
 // --- purging ---
 
-// A deleted record stays in its data file but not in the index, so a purge searches the raw bytes. A value that happens
-// to contain a prefix only causes an unnecessary removal.
+// Searches the raw bytes of each data file for the prefixes, because a deleted record is no longer in the index but is
+// still in its data file. If a value happens to contain a prefix, its bucket is removed unnecessarily, which is
+// harmless.
 Result<uint64_t> Reclaimer::purge(std::span<const std::string> prefixes, Deadline deadline) {
   uint64_t purged = 0;
   for (const std::shared_ptr<Bucket>& bucket : buckets_.all()) {
@@ -266,8 +278,9 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
-    // The caller of a purge holds a SecondTier::ScanGuard, which marks every key as changed and would discard these
-    // records. A for_scan() ticket ignores the guard, but still detects a put or erase of the record's own key.
+    // The caller of a purge holds a SecondTier::ScanGuard, which marks every key as changed. With an ordinary ticket,
+    // these records would therefore be discarded as outdated. A for_scan() ticket ignores the guard, but still detects
+    // a put or erase of the record's own key.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

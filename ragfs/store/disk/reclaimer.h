@@ -1,13 +1,14 @@
 // Reclaimer: frees disk space by removing whole buckets, for eviction and for purges.
 //
-// Its background thread evicts the oldest buckets when the capacity, the file system's free space or the bucket count
-// requires it. Hot records, those that were read since they were written, are passed to DiskTierEvents::reinsert. The
-// same thread requests compactions of the tombstone log and runs due disk tests (DiskProber). A purge physically
+// Its background thread works in passes. A pass evicts the oldest buckets while the tier exceeds its capacity or its
+// limit of buckets, or while the file system has too little free space. The "hot" records of an evicted bucket, which
+// had a hit since they were written, are passed to DiskTierEvents::reinsert to be written again. The same thread
+// requests compactions of the tombstone log, and runs the disk tests that DiskProber has requested. A purge physically
 // removes all keys with given prefixes, and runs on the caller's thread.
 //
-// A key may be put or erased between the read of its record and the reinsertion. The reclaimer therefore takes a
-// ticket, the current sequence number of ChangeTracker, before the read. The receiver discards the record if its key
-// has changed since that ticket.
+// A key may be put or erased after its record was read and before the record is written again. The reclaimer therefore
+// takes a ticket, the current sequence number of ChangeTracker, before it reads the record. The `reinsert` callback
+// discards the record if its key has changed since the ticket was taken.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -47,19 +48,22 @@ class Reclaimer {
         tombstones_(tombstones),
         prober_(prober) {}
 
-  // Waits for a running pass, which ends early once the status is closing.
+  // Stops the background thread, and waits for a running pass. The pass ends early if DiskStatus::set_closing() was
+  // called.
   void stop() { task_.stop(); }
-  // Requests one pass of the background thread. If that cannot be started, writers find no space until it can.
+  // Requests one pass of the background thread. If the thread cannot be started, nothing is evicted, so writers find no
+  // space on a full disk until a later call starts the thread.
   void wake() { (void)task_.wake(); }
-  // Starts to evict if the recovered buckets exceed the limits, which may be lower than in the previous run.
+  // Call this when recovery has finished. It starts an eviction if the recovered buckets exceed the space limits, which
+  // may be lower than in the previous run.
   void on_recovered();
-  // Must be called after the status has changed, so that waiting threads check it again.
+  // Must be called after the DiskStatus has changed, so that the threads in wait_for_space() test the status again.
   void on_status_change();
 
-  // Waits up to 2 s for eviction to make `bytes` available. Returns false if they are not.
+  // Waits up to 2 s for eviction to make room for `bytes` more bytes. Returns false if there is still no room.
   bool wait_for_space(uint64_t bytes);
-  // A write failed with EDQUOT. Free space does not reflect quotas, so this lowers the capacity to the current usage
-  // for one minute.
+  // Call this after a write has failed with EDQUOT. The file system's free space does not reflect quotas, so it would
+  // never trigger an eviction. This function therefore lowers the capacity to the current usage, for one minute.
   void on_quota_exceeded();
   // Size of the buckets, the quarantined (damaged) files and the tombstone log.
   uint64_t used_bytes() const;
@@ -84,7 +88,8 @@ class Reclaimer {
   std::vector<DiskRecord> read_records(const Bucket& bucket, const BucketMeta& meta, Select select, uint64_t max_bytes);
   // Searches the raw bytes of the data file for the prefixes, so that deleted records are found too.
   Result<bool> data_contains_any(const Bucket& bucket, std::span<const std::string> prefixes, Deadline deadline);
-  // Removes the bucket and reinserts its live records that match no prefix. Returns the number that matched.
+  // Removes the bucket, and reinserts those of its indexed records whose keys match no prefix. Returns the number of
+  // indexed records whose keys match a prefix.
   uint64_t purge_bucket(const Bucket& bucket, std::span<const std::string> prefixes);
 
   const DiskTierConfig& config_;

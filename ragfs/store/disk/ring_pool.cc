@@ -38,7 +38,8 @@ std::unique_ptr<RingPool> RingPool::open(size_t rings) {
     auto ring = std::make_unique<Ring>();
     if (io_uring_queue_init(2, &ring->ring, 0) < 0) break;
     ring->initialized = true;
-    // Without this feature, a timeout needs its own ring entry and an extra system call.
+    // Do not use io_uring on a kernel without IORING_FEAT_EXT_ARG, because a timeout would then need its own ring entry
+    // and an extra system call.
     if ((ring->ring.features & IORING_FEAT_EXT_ARG) == 0) return nullptr;
     pool->free_.push_back(std::move(ring));
   }
@@ -63,8 +64,9 @@ RingPool::Outcome RingPool::read(int fd, char* buffer, unsigned bytes, uint64_t 
   ring->pending = std::move(pending);
   io_uring_cqe* completion = nullptr;
   bool submitted = false;
-  // A signal can interrupt the call before or after the kernel has taken the request. Once it is `submitted`, the
-  // kernel may write to `buffer`, so the ring must be kept until the read completes. One wait lasts at most an hour.
+  // A signal can interrupt the call before or after the kernel has accepted the request; `submitted` tells which. After
+  // the submission, the kernel may write to `buffer`, so the ring must be kept until the read completes. A single wait
+  // is limited to one hour.
   while (true) {
     const int64_t left_ns = std::min<int64_t>(deadline.remaining_ns(), int64_t{3'600} * 1'000'000'000);
     __kernel_timespec wait{left_ns / 1'000'000'000, left_ns % 1'000'000'000};

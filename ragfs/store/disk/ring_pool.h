@@ -1,8 +1,8 @@
-// RingPool: a pool of io_uring instances for reads with a deadline on the caller's thread.
+// RingPool: a pool of io_uring instances ("rings"), with which a caller reads on its own thread and with a deadline.
 //
-// A caller takes a ring, then submits and waits in one system call. If the deadline passes, the caller abandons the
-// ring, which keeps the read's buffer alive until the kernel completes it. A hung disk therefore occupies a bounded
-// number of rings and no threads.
+// A caller takes a ring, and then submits its read and waits for it in one system call. If the deadline passes, the
+// caller abandons the ring and returns. The abandoned ring keeps the read's buffer alive until the kernel completes the
+// read. A hung disk therefore occupies a bounded number of rings, and no threads.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -44,8 +44,8 @@ class RingPool {
   // `pending` must keep `buffer` alive.
   Outcome read(int fd, char* buffer, unsigned bytes, uint64_t offset, std::shared_ptr<PendingRead> pending,
                Deadline deadline, ssize_t& result);
-  // Returns abandoned rings whose reads have completed to the pool. Returns the number still in flight.
-  // The pool has no thread, so its owner must call this periodically.
+  // Makes the abandoned rings whose reads have completed available again. Returns the number of abandoned reads that
+  // are still in flight. The pool has no thread, so its owner must call this periodically.
   size_t reap();
 
  private:
@@ -55,7 +55,7 @@ class RingPool {
 
   Mutex mutex_;
   std::vector<std::unique_ptr<Ring>> free_ RAGFS_GUARDED_BY(mutex_);
-  std::vector<std::unique_ptr<Ring>> abandoned_ RAGFS_GUARDED_BY(mutex_);  // their callers timed out
+  std::vector<std::unique_ptr<Ring>> abandoned_ RAGFS_GUARDED_BY(mutex_);  // rings whose callers timed out
 };
 
 }  // namespace ragfs

@@ -38,7 +38,8 @@ Result<TombstoneLog::Loaded> TombstoneLog::load() {
 }
 
 Result<void> TombstoneLog::start(const std::vector<Tombstone>& kept) {
-  // Always write a new file, so that records are never appended after a torn tail.
+  // Always write a new file. The existing file may end in a partial tombstone from an interrupted write, and tombstones
+  // that were appended after it would be unreadable.
   if (const int result = rewrite_file(kept); result < 0)
     return std::unexpected(error_from_errno(-result, kTombstoneFileName));
   thread_ = Thread("ragfs-tombstone", [this] { run(); });
@@ -50,7 +51,8 @@ int TombstoneLog::rewrite_file(const std::vector<Tombstone>& kept) {
   std::string data(reinterpret_cast<const char*>(&header), sizeof header);
   data.append(bytes_of(kept));
   const int replaced = io_.replace_file(kTombstoneFileName, kTombstoneTemporaryName, data);
-  // Reopen even after an error: the rename may have succeeded, and appends to the old file would be lost.
+  // Reopen the file even if replace_file() has failed. Its rename may have succeeded, and tombstones that were appended
+  // through the previous descriptor would then go to the replaced file and be lost.
   OwnedFd fd;
   const int opened = io_.open(kTombstoneFileName, O_WRONLY | O_APPEND, fd);
   fd_ = std::move(fd);
@@ -63,7 +65,8 @@ int TombstoneLog::rewrite_file(const std::vector<Tombstone>& kept) {
 bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline) {
   const Tombstone tombstone = make_tombstone(store_, hash, generation);
   const MutexLock lock(mutex_);
-  // Dropping a tombstone counts as a failure, which prevents a clean shutdown.
+  // Drop the tombstone if the log has stopped or too many are pending. Count that as a failure, so that
+  // DiskTier::close() does not mark the shutdown as clean.
   if (stopping_ || abandoned_ || pending_.size() >= kMaxPending) {
     failures_.fetch_add(1, std::memory_order_relaxed);
     return false;
@@ -71,8 +74,9 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   pending_.push_back(tombstone);
   const uint64_t sequence = ++appended_;
   changed_.notify_all();
-  // Wait for the write, unless an append has timed out and its tombstone is still unwritten (written_ < overdue_).
-  // A timeout here sets overdue_, which ends this loop and the waits of all other appends.
+  // Wait until this tombstone is written. Do not wait while the tombstone of an append that has timed out is still
+  // unwritten (written_ < overdue_), because the disk is then known to be slow. If this wait times out, it sets
+  // overdue_, which ends this loop and the waits of all other appends.
   while (written_ < sequence && written_ >= overdue_ && !abandoned_) {
     if (changed_.wait_until(mutex_, deadline) || written_ >= sequence) continue;
     overdue_ = sequence;
@@ -115,7 +119,7 @@ void TombstoneLog::run() {
     if (stopping_) return;
     if (!abandoned_) changed_.wait_until(mutex_, Deadline::in_ms(kRetryMs));
   }
-  fd_.close();  // abandoned
+  fd_.close();  // only reached after abandon()
 }
 
 bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
@@ -125,14 +129,17 @@ bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
     records_.fetch_add(batch.size(), std::memory_order_relaxed);
     return true;
   }
-  // A partial record would make all later ones unreadable, so rewrite the file without it.
+  // The failed write may have left a partial tombstone, which would make all later tombstones unreadable. Rewrite the
+  // file without it.
   if (const auto loaded = load(); loaded && loaded->trusted()) rewrite_file(loaded->tombstones);
   return false;
 }
 
 void TombstoneLog::compact(uint64_t oldest_generation) {
   auto loaded = load();
-  if (!loaded || !loaded->trusted()) return;  // keep any damage visible to the next recovery
+  // Do not rewrite a damaged or missing log. The next recovery must see the damage, or it would trust the buckets
+  // although tombstones are lost.
+  if (!loaded || !loaded->trusted()) return;
   std::erase_if(loaded->tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });
   RAGFS_PAUSE_POINT("disk.log_rewrite");
   rewrite_file(loaded->tombstones);

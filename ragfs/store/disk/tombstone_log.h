@@ -1,9 +1,11 @@
 // TombstoneLog: an append-only log of deletes, so that a restart does not recover deleted or replaced records.
 //
-// append() passes a tombstone to the log's thread and waits for the write() call, so an acknowledged delete survives
-// kill -9. Concurrent appends share one write. Once an append has timed out, none waits until the log has caught up, so
-// a slow or frozen disk does not delay every delete. The log is synced only when it is rewritten or closed. A failed
-// write is retried and prevents a clean shutdown. Compaction drops the tombstones that no bucket needs any more.
+// Each logged delete is called a tombstone. append() passes a tombstone to the log's thread and waits for the write()
+// call, so an acknowledged delete survives kill -9. Concurrent appends share one write. Once an append has timed out,
+// no append waits until that tombstone has been written, so that a slow or frozen disk does not delay every delete.
+//
+// The log is synced only when it is rewritten or closed. A failed write is retried, and also prevents the shutdown from
+// being marked as clean. Compaction drops the tombstones that are older than every record in the buckets.
 //
 // Thread-safety: load(), start() and close() by one thread at a time; all other methods from any thread.
 #pragma once
@@ -39,17 +41,20 @@ class TombstoneLog {
   // existing buckets must first be quarantined (renamed to `*.bad`, see bucket_files.h). Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
-  // Returns true once the tombstone is written. After a timeout it stays pending and is written later. It is dropped,
-  // and counted in failures(), if too many are pending or the log is closed or abandoned.
+  // Logs a delete of all records of `hash` up to and including `generation`. Returns true once the tombstone is
+  // written. After a timeout, it returns false, and the tombstone stays pending and is written later. If too many
+  // tombstones are pending, or the log is closed or abandoned, the tombstone is dropped and counted in failures().
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
   // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);
-  // Stops writing after a fence. The file is closed as soon as the current system call returns.
+  // Stops writing; call it after the disk was fenced. The log's thread closes the file as soon as its current system
+  // call returns.
   void abandon();
   // Waits for pending tombstones, stops the thread and syncs. Returns true if all tombstones are durable.
   bool close(Deadline deadline);
 
-  // The numbers of tombstones in the file, of tombstones not yet written, and of failed writes and dropped tombstones.
+  // records() is the number of tombstones in the file. pending() is the number of tombstones that are not written yet.
+  // failures() is the number of failed writes plus the number of dropped tombstones.
   uint64_t records() const { return records_.load(std::memory_order_relaxed); }
   uint64_t pending() const;
   uint64_t failures() const { return failures_.load(std::memory_order_relaxed); }
@@ -68,15 +73,18 @@ class TombstoneLog {
   mutable Mutex mutex_;
   CondVar changed_;
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;       // tombstones accepted so far
-  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;        // of these, the number written, in order
-  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // appended_ of the latest append() that timed out
+  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // tombstones accepted so far
+  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // how many of those are written; the order is kept
+  // The sequence number (the value of appended_) of the tombstone whose append() timed out most recently.
+  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
   std::atomic<uint64_t> records_{0};
   std::atomic<uint64_t> failures_{0};
-  Thread thread_;  // permanent, so that a delete never depends on starting a thread
+  // Writes the tombstones. The thread runs until close(), so that a delete can be logged even when the process cannot
+  // start another thread.
+  Thread thread_;
 };
 
 }  // namespace ragfs
