@@ -53,8 +53,8 @@ class DiskIo {
   // True if PosixFiles uses real kernel descriptors, and is not a test's replacement. Only then may a descriptor be
   // passed directly to the kernel, as read_cached() and read_with_ring() do.
   bool is_kernel() const { return files_.is_kernel(); }
-  // Returns 0 if all of `data` was written. If a short write cannot be continued, returns -ENOSPC, because a write of
-  // the remaining bytes would fail with that error.
+  // Returns 0 if all of `data` was written. If a short write cannot be continued, returns -ENOSPC, because a full
+  // disk is the usual cause of a short write.
   int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
   // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.
   int write_and_close(OwnedFd& fd, std::string_view data, std::string_view name);

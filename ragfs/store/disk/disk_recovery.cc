@@ -160,8 +160,8 @@ void DiskRecovery::join() {
 
 // Recovery normally stops when the tier is closing. In a directory without an owner record, however, it goes on until
 // it has deleted all buckets, and only a fence stops it. The directory has a new ID by now, so the next run would
-// report any remaining bucket as damaged, and keep it in quarantine. This matters for a short command, such as `ragfs
-// doctor`, which closes the tier soon after opening it.
+// report any remaining bucket as damaged, and keep it in quarantine. This matters for a short command, such as
+// `ragfs doctor`, which closes the tier soon after opening it.
 bool DiskRecovery::should_stop() const {
   return had_owner_ ? status_.closing_or_fenced() : status_.state() == DiskState::fenced;
 }
