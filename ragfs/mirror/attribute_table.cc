@@ -16,12 +16,13 @@ namespace {
 constexpr std::string_view kAttributeFormat = "ragfs-attributes 1";
 constexpr uint64_t kHasModeFlag = 0x1000;
 constexpr uint64_t kPlaintextFlag = 0x2000;
-// A retry folder is stored as the mode of a path that no file has.
+// The file format has no field for retry folders. Each is therefore stored as an entry with mode 0 under a key that is
+// not the path of any file: this prefix, the hash of the failed path, and then the path of the trash folder.
 constexpr std::string_view kRetryKeyPrefix = "/.ragfs-mirror/retry-";
 
 std::string retry_key_of(PathView path) { return fmt::format("{}{:016x}", kRetryKeyPrefix, hash64(path.text())); }
 
-// The path in the backup that an entry refers to.
+// Returns the path in the backup that an entry refers to. For the entry of a retry, that is the trash folder.
 PathView subject_of_key(std::string_view key) {
   const PathView path = PathView::from_normal(key);
   if (!key.starts_with(kRetryKeyPrefix)) return path;
@@ -135,7 +136,7 @@ std::optional<Path> AttributeTable::retry_folder(PathView path) const {
 
 void AttributeTable::set_retry_folder(PathView path, const std::optional<Path>& folder) {
   const auto key_of = [&](const Path& used) { return *Path::parse(retry_key_of(path) + used.text()); };
-  // Concurrent rounds may each have stored one.
+  // Clear the earlier entries in a loop, because concurrent rounds may each have stored a retry folder for this path.
   while (const std::optional<Path> old = retry_folder(path)) set(key_of(*old), {});
   if (folder) set(key_of(*folder), {.mode = 0});
 }
@@ -153,7 +154,8 @@ uint32_t AttributeTable::implied_mode(const FileInfo& copy) const {
   if (stores_modes(raw_)) return copy.mode & kCopiedModeBits;
   const MutexLock lock(mutex_);
   const uint32_t mode = file_.default_file_mode;
-  return copy.is_dir() ? mode | ((mode & 0444) >> 2) : mode;  // each reader of a directory may enter it
+  // A directory also gets the execute bit for each class of users that has the read bit.
+  return copy.is_dir() ? mode | ((mode & 0444) >> 2) : mode;
 }
 
 }  // namespace ragfs

@@ -1,8 +1,8 @@
-// AttributeTable: the properties of originals that their copies cannot show, such as a mode in S3.
+// AttributeTable: stores the properties of the primary's files that their copies cannot carry, such as a mode in S3.
 //
-// It is one file in the backup, and lists only the exceptions (docs/internals/formats.md). Its keys are paths of the
-// backup, including those in the trash.
-// Thread safety: all methods may be called from any thread, but load() and save() not during set().
+// The table is one file in the backup (docs/internals/formats.md). It has entries only for the copies that need one.
+// Its keys are paths in the backup, including paths in the trash.
+// Thread safety: all methods may be called from any thread, but load() and save() must not overlap a call of set().
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@ namespace ragfs {
 inline constexpr uint32_t kCopiedModeBits = 0777;
 
 struct CopyAttributes {
-  std::optional<uint32_t> mode = {};  // set if it is not AttributeTable::implied_mode()
+  std::optional<uint32_t> mode = {};  // the original's mode, if it differs from AttributeTable::implied_mode()
   bool is_plaintext = false;          // the original is unencrypted, although its mount is encrypted
   friend bool operator==(const CopyAttributes&, const CopyAttributes&) = default;
 };
@@ -36,15 +36,15 @@ struct AttributeFile {
 
 class AttributeTable {
  public:
-  // Borrows both. `raw` is the backup below its encryption.
+  // Borrows `ctx` and `raw`. `raw` accesses the backup's stored bytes, without encryption or decryption.
   AttributeTable(const Context& ctx, FileSystem& raw) : ctx_(ctx), raw_(raw) {}
 
   enum class Loaded : uint8_t { from_file, no_file };
   // Errors: invalid_data; those of the storage.
   Result<Loaded> load();
-  // Creates the file unless it exists. `file_mode` is the mode of most files, which then need no entry.
+  // Creates the table's file unless it exists. `file_mode` becomes the default mode: files with it need no entry.
   Result<void> create(uint32_t file_mode);
-  // Adds the changes since the last call to the stored file. Errors: as update_file().
+  // Merges the unsaved changes of this object into the stored table. Errors: those of update_file().
   Result<void> save();
   bool has_changes() const;
 
@@ -52,14 +52,15 @@ class AttributeTable {
   void set(PathView path, const CopyAttributes& attributes);
   void erase_subtree(PathView root);
 
-  // The folder of the trash that a failed attempt to discard `path` has used. erase_subtree() of it ends the entry.
+  // Returns the trash folder that a failed attempt to remove or overwrite `path` has used, so that the retry can use
+  // the same folder. Calling erase_subtree() for that folder also deletes this information.
   std::optional<Path> retry_folder(PathView path) const;
   void set_retry_folder(PathView path, const std::optional<Path>& folder);
   bool has_retry_folders() const;
 
-  // The mode that `copy` stands for if it has no entry.
+  // Returns the mode that the original of `copy` is assumed to have if the table has no entry for it.
   uint32_t implied_mode(const FileInfo& copy) const;
-  // The mode of the original.
+  // Returns the mode of the original of `copy`, which is stored at `path`.
   uint32_t mode_of(PathView path, const FileInfo& copy) const { return get(path).mode.value_or(implied_mode(copy)); }
 
  private:

@@ -74,13 +74,15 @@ Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& re
 Result<BackupLease::Standing> BackupLease::read_standing(OwnershipRecord& record) {
   Deadline expiry = Deadline::in_ms(kLeaseMs);
   Standing standing = Standing::current;
-  // Another process may pair the two sides between our reads of them, so any other result is read twice.
+  // If the result is not `current`, read both sides once more. Another process may have paired them between our read of
+  // the backup and our read of the primary.
   for (int attempt = 0; attempt < 2; ++attempt) {
     RAGFS_ASSIGN_OR_RETURN(record, read_ownership_record(trees_.ctx, *trees_.copies.raw));
     RAGFS_ASSIGN_OR_RETURN(standing, standing_of(record));
     if (standing == Standing::current) break;
   }
-  // The reads of the primary wait for the end of its outage, during which the backup may have been promoted.
+  // If the reads took longer than the lease, read the backup's record again. A read of the primary waits while the
+  // primary has an outage, and the backup may have been promoted during that wait.
   if (standing == Standing::current && expiry.expired()) {
     expiry = Deadline::in_ms(kLeaseMs);
     RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord latest, read_ownership_record(trees_.ctx, *trees_.copies.raw));
@@ -103,7 +105,8 @@ Result<void> BackupLease::forbid_claim() {
   RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
   if (!has_data) return {};
   return trees_.primary.update_pairings(trees_.ctx, [&](PairingTable& pairings) -> Result<void> {
-    pairings.raise_generation(random_u64() | 1, trees_.backup.options().name);  // gives Standing::other_storage
+    // Register the backup's name with a random ID. Later checks then find Standing::other_storage and refuse.
+    pairings.raise_generation(random_u64() | 1, trees_.backup.options().name);
     return {};
   });
 }
@@ -137,7 +140,8 @@ Result<void> BackupLease::check_again() try {
   RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record));
   if (standing != Standing::current) return refuse(standing);
   return {};
-} catch (const std::bad_alloc&) {  // other threads wait for the result
+} catch (const std::bad_alloc&) {
+  // Return an error instead of throwing, because other threads wait in renew() until this check has a result.
   return fail(ErrorCode::too_large, "not enough memory to check the backup");
 }
 
@@ -159,7 +163,7 @@ Result<void> BackupLease::acquire(Authority authority) {
   }
   state_ = State::acquired;
   if (standing != Standing::current) RAGFS_RETURN_IF_ERROR(pair());
-  // The primary learns of a backup with its first generation.
+  // Raise the generation of a newly paired backup at once, because that also adds it to the primary's PairingTable.
   return record_.header.generation == 0 ? raise_generation() : Result<void>();
 }
 
@@ -169,7 +173,7 @@ Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const
   if (authority < Authority::taking_over) return standing == Standing::unpaired;
   if (record_.header.primary_id != 0) return trees_.primary_has_all_copies(record_);
 
-  // Without a record, all data counts as copies, as it does for a restore.
+  // The backup has no ownership record, so treat all of its data as copies. A restore does the same.
   RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
   if (!has_data) return standing == Standing::unpaired;
   RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, trees_.copies.raw->read_dir(trees_.ctx, PathView()));
@@ -180,7 +184,8 @@ Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const
   return trees_.primary_has_all_copies(everything);
 }
 
-// The backup gets a new ID, which no other clone or snapshot of the primary knows.
+// Makes this mount the backup's primary. The backup gets a new ID. Other clones and snapshots of the primary do not
+// know that ID, so the backup refuses them.
 Result<void> BackupLease::pair() {
   const BackupHeader judged = record_.header;
   RAGFS_DCHECK(judged.role == BackupRole::backup);  // no authority accepts a promoted backup
@@ -196,14 +201,16 @@ Result<void> BackupLease::pair() {
     if (record.header == judged) record.header = paired;
     return {};
   }));
-  return renew();  // judges the header of another process, if that was first
+  // Check the stored header again, because another process may have paired the backup before us.
+  return renew();
 }
 
 Result<void> BackupLease::raise_generation() {
   RAGFS_DCHECK(state_ != State::not_acquired);
   if (state_ == State::generation_raised || !trees_.backup.options().is_persistent) return {};
   Result<void> stored = store_generation();
-  // A full or read-only primary must still be copied, and a full backup must still accept removals.
+  // Continue without a new generation if either side is full or read-only. Such a primary must still be backed up, and
+  // removals must still be applied to a full backup.
   const bool is_unwritable =
       !stored && (stored.error().code == ErrorCode::full || stored.error().code == ErrorCode::read_only);
   if (!stored && !is_unwritable) return stored;

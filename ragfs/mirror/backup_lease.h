@@ -1,9 +1,12 @@
-// BackupLease: the permission of one round to change a backup. Only the backup's current primary gets it.
+// BackupLease: the permission of one round (see round.h) to change a backup. Only the backup's current primary gets it.
 //
-// The backup's record names its primary and a generation. Before a round changes the backup, it raises the generation,
-// first in the primary and then in the backup. A check reads them in the opposite order, so it never finds the primary
-// behind unless that was restored or cloned. A primary that is behind raises nothing, and so cannot catch up.
-// A check is valid for kLeaseMs from its start. promote() relies on that (promotion.h).
+// The backup's ownership record holds the ID of its primary and a counter, the generation. The primary stores the
+// generation too. Before a round changes the backup, it raises the generation, first in the primary and then in the
+// backup. A check reads the backup first and the primary second. It therefore finds a lower generation in the primary
+// only if the primary is an older state, such as a restored snapshot or a clone. Such a primary is refused and may not
+// raise its generation, so it stays refused.
+// A successful check permits changes for kLeaseMs from the check's start. promote() relies on this limit when it waits
+// for the old mirrors to stop (promotion.h).
 // Thread safety: renew() may be called concurrently. The other methods belong to one thread.
 #pragma once
 
@@ -18,21 +21,25 @@
 
 namespace ragfs {
 
-// Who asks for a round. No level accepts a promoted backup.
+// What a round is allowed to do. Background rounds have the lowest level, and an operator's commands have the higher
+// ones. No level may change a backup that was promoted to a primary. For "hold" and "lost", see reconciler.h.
 enum class Authority : uint8_t {
-  copying,      // accepts the current primary, and a backup that is used for the first time
-  repairing,    // also ends a hold if no file is lost any more
-  taking_over,  // like repairing, but accepts a new primary exactly if it has all copies
-  forcing,      // also any primary and new storage; removes the copies of lost files, and overwrites unrelated files
+  copying,      // may change the backup of the current primary, or a backup that is used for the first time
+  repairing,    // may also end a hold, if no file is lost any more
+  taking_over,  // may also make this mount the backup's new primary, if the mount has every copied file
+  // May also pair any primary with the backup, even if the backup's storage was replaced. Removes the copies of lost
+  // files, and overwrites files that the mirror did not write.
+  forcing,
 };
 
-// False for an empty directory or a newly formatted disk. Errors: those of the storage.
+// Returns false if the root of `files` is empty, or has only the `lost+found` of a newly formatted disk.
+// Errors: those of the storage.
 Result<bool> has_any_data(const Context& ctx, FileSystem& files);
 
 class BackupLease {
  public:
   static constexpr int64_t kLeaseMs = 1'000;
-  // May run several times, each time on the current record.
+  // Modifies the ownership record. After a concurrent update, it is called again with the newer record.
   using RecordEdit = std::function<Result<void>(OwnershipRecord&)>;
 
   // Borrows `trees`. Sends no request.
@@ -40,35 +47,37 @@ class BackupLease {
 
   // All methods fail with invalid_operation if the backup refuses this primary, and with the errors of both stores.
 
-  // Changes nothing.
+  // Checks that the backup accepts this primary, or is not paired with any primary yet. Writes to neither store.
   Result<void> check();
-  // Keeps this primary from claiming a backup that has data but no record, until an operator takes it over. Such a
-  // backup may be in use by upstream's module. Changes only the primary.
+  // If the backup has data but no ownership record, prevents this primary from pairing with it until an operator takes
+  // it over. The reason is that OpenViking's own module ("upstream") may still be using such a backup. Writes only to
+  // the primary.
   Result<void> forbid_claim();
-  // Like check(), but pairs the backup with the primary if `authority` allows that.
+  // Like check(), but also pairs the backup with this primary if they are not paired and `authority` allows it.
   Result<void> acquire(Authority authority);
 
   // The methods below require a successful acquire().
 
-  // Call this directly before each change. Shortly before the last check ends, one caller repeats it. The others wait
-  // for that only once it has ended.
+  // Call this directly before each change to the backup. It usually returns at once. Shortly before the lease expires,
+  // one caller repeats the check. The other callers wait for that check only if the lease has already expired.
   Result<void> renew();
   // Call this before each batch of changes. Only the first call raises the generation.
   Result<void> raise_generation();
   // Applies `edit` to the stored record by compare-and-swap.
   Result<void> update(const RecordEdit& edit);
 
-  // As of the last call other than renew(). Empty if the backup has none.
+  // The backup's ownership record, as the last call of a method other than renew() has read or written it. The record
+  // is empty if the backup has none.
   const OwnershipRecord& record() const { return record_; }
 
  private:
-  enum class State : uint8_t { not_acquired, acquired, generation_raised };  // only advances
+  enum class State : uint8_t { not_acquired, acquired, generation_raised };  // never goes back to an earlier value
   enum class Standing : uint8_t {
     current,
-    unpaired,       // a new backup, or one of upstream
+    unpaired,       // a new backup, or a backup that only OpenViking's own module has written
     other_storage,  // the primary knows a backup of this name, but the storage has no record
     other_primary,  // the record names another primary
-    rolled_back,    // the primary's generation is behind
+    rolled_back,    // the primary has a lower generation than the backup
     promoted,
   };
 
@@ -77,7 +86,8 @@ class BackupLease {
   // Reads the record into `record`, and extends the lease if the result is `current`.
   Result<Standing> read_standing(OwnershipRecord& record);
   Result<void> check_again();
-  // Whether the last check is still valid, and has accepted this pairing and generation.
+  // Returns true if `header` needs no new check: the lease has not expired, and `header` is not promoted, has the IDs
+  // of `record_`, and has no higher generation.
   bool has_checked(const BackupHeader& header) const;
   Result<bool> may_pair(Standing standing, Authority authority) const;
   Result<void> pair();
@@ -87,11 +97,11 @@ class BackupLease {
   const TreePair& trees_;
   OwnershipRecord record_;
   State state_ = State::not_acquired;
-  std::atomic<int64_t> expires_ns_{0};  // monotonic
+  std::atomic<int64_t> expires_ns_{0};  // the end of the lease, on the monotonic clock
   Mutex mutex_;
   CondVar renewal_ended_;
   bool is_renewing_ RAGFS_GUARDED_BY(mutex_) = false;
-  uint64_t renewals_ RAGFS_GUARDED_BY(mutex_) = 0;  // that have ended
+  uint64_t renewals_ RAGFS_GUARDED_BY(mutex_) = 0;  // the number of finished renewals
   Result<void> last_renewal_ RAGFS_GUARDED_BY(mutex_);
 };
 

@@ -14,7 +14,7 @@
 
 namespace ragfs {
 
-// Describes only the work of this process.
+// The state of one backup. The counters and the pending changes cover only this process, not other writers.
 struct BackupStatus {
   std::string mount;
   std::string name;
@@ -26,29 +26,29 @@ struct BackupStatus {
   uint64_t copied_files = 0;
   uint64_t removed_files = 0;
   uint64_t errors = 0;
-  std::string error = {};   // why changes are not being copied; empty once the failed work has succeeded
-  bool is_refused = false;  // `error` says why the backup does not accept this primary
-  uint64_t held_files = 0;  // lost by the primary; their copies wait for an operator
+  std::string error = {};   // why changes are not being copied; empty once a retry has succeeded
+  bool is_refused = false;  // true if the backup does not accept this primary; `error` then says why
+  uint64_t held_files = 0;  // files that the primary has lost, and whose copies are kept until an operator decides
 };
 
-// Returns the name and value of each series of a backup. Their labels are `mount` and `backend`.
+// Returns the name and value of each metric of a backup. The metrics have the labels `mount` and `backend`.
 std::vector<std::pair<std::string, double>> metrics_of(const BackupStatus& status);
 
-// Explains a hold, and how to end it.
+// Returns the message that tells an operator why the copies of lost files are kept (a "hold"), and how to end that.
 std::string describe_hold(uint64_t held_files);
 
 enum class BackupProblem : uint8_t {
   missing,    // only the primary has the file or directory
-  different,  // other contents, or another kind
+  different,  // the contents differ, or the kind of entry does (file or directory)
   surplus,    // only the backup has it, and the mirror owns it
-  mode,       // a restore would give it other permissions
+  mode,       // a restore would give it other permissions than it has in the primary
 };
 
 // The callbacks run on the caller's thread, and may be empty.
 struct BackupVerifySinks {
   std::function<void(PathView, BackupProblem)> on_problem;            // the path is relative to the mount
   std::function<void(uint64_t bytes)> on_file;                        // after each compared file
-  std::function<void(PathView, std::string_view reason)> on_skipped;  // never copied, by design
+  std::function<void(PathView, std::string_view reason)> on_skipped;  // for a path that the mirror never copies
 };
 
 }  // namespace ragfs

@@ -77,12 +77,14 @@ Result<BackupStore::Opened> BackupStore::open(const Context& ctx, OnOutage on_ou
   }
   if (!guard || !is_encrypted) return Opened{{raw, raw}, guard.has_value()};
   Result<std::shared_ptr<FileSystem>> plain = with_encryption(raw, raw, options_.keys, options_.mount);
-  if (!plain && plain.error().code == ErrorCode::config) plain.error().code = ErrorCode::invalid_data;  // another key
+  // Here, `config` means that the backup was encrypted with another key.
+  if (!plain && plain.error().code == ErrorCode::config) plain.error().code = ErrorCode::invalid_data;
   RAGFS_RETURN_IF_ERROR(plain);
   return Opened{{.raw = raw, .plain = *plain, .is_encrypted = true}, /*has_guard=*/true};
 }
 
-// EncryptedFileSystem would refuse to create the file next to unrelated plaintext.
+// Writes the guard file directly, because EncryptedFileSystem would refuse to create it if the storage already has
+// unencrypted files of another program.
 Result<void> BackupStore::create_guard(const Context& ctx, FileSystem& raw) const {
   std::string content;
   if (options_.keys != nullptr) {
@@ -105,7 +107,8 @@ void BackupStore::load_digests(const Context& ctx, FileSystem& files) {
 void BackupStore::save_digests(const Context& ctx, FileSystem& files) {
   if (!has_unsaved_digests()) return;
   Result<std::string> bytes = digests_.encode();
-  if (options_.keys) bytes = options_.keys->seal(kSystemAccount, *bytes);  // `files` does not encrypt internal files
+  // Encrypt the digests here, because `files` does not encrypt internal files.
+  if (options_.keys) bytes = options_.keys->seal(kSystemAccount, *bytes);
   if (bytes) (void)files.write(ctx, PathView::from_normal(kMirrorDigestsPath), *bytes, 0, WriteFlag::create);
 }
 

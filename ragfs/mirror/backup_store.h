@@ -19,35 +19,37 @@
 
 namespace ragfs {
 
-// What a read of a backup does during an outage of its store. A change always fails after a few attempts, because it
-// must not outlast the BackupLease under which it began.
+// Selects whether a read of a backup waits during an outage of the backup's storage. A write never waits: it fails
+// after a few attempts, because it must not take effect after its BackupLease has expired.
 enum class OnOutage : uint8_t {
   fail,  // for background work, which is repeated later, and for checks that report an outage
-  wait,  // for an operator's command; as long as a read of a primary waits
+  wait,  // for an operator's command; the time limit is the same as for a read of a primary
 };
 
 class BackupStore {
  public:
   struct Options {
-    Path mount;  // of the primary
+    Path mount;  // the mount path of the primary
     std::string name;
     std::string type = {};
     std::string detail = {};
     std::function<Result<std::shared_ptr<Backend>>(OnOutage)> open_backend;
     bool can_wait_for_outages = false;  // if not, open_backend() is only called with OnOutage::fail
-    // Returns an empty tree if open_backend() would create the storage, and otherwise nullptr.
+    // If the storage does not exist yet, so that open_backend() would create it, this returns an empty backend to read
+    // instead. Otherwise it returns nullptr.
     std::function<std::shared_ptr<Backend>()> open_placeholder;
     std::shared_ptr<const KeyRing> keys = {};  // nullptr = store plaintext
     bool has_empty_directories = true;
-    bool is_persistent = true;  // false: each process has its own, in memory
+    bool is_persistent = true;  // false for a backup in memory, of which each process has its own
     int64_t trash_days = 0;
-    // The root directory or SQLite file of each side; "" for other storage.
+    // The root directory or SQLite file of the backup and of the primary. Each is "" for other kinds of storage.
     std::string host_path = {};
     std::string primary_host_path = {};
   };
   struct Opened {
     StoredTree tree;
-    bool has_guard = false;  // without the guard file, `tree` neither encrypts nor decrypts
+    // Whether the backup has its guard file (see create_guard()). If not, `tree` neither encrypts nor decrypts.
+    bool has_guard = false;
   };
 
   explicit BackupStore(Options options) : options_(std::move(options)) {}
@@ -55,18 +57,21 @@ class BackupStore {
   const Options& options() const { return options_; }
   DigestCache& digests() { return digests_; }
 
-  // Changes nothing. Errors: invalid_data if the guard file disagrees with Options::keys; those of the storage.
+  // Opens the backup without writing to it.
+  // Errors: invalid_data if the guard file shows another encryption than Options::keys; those of the storage.
   Result<Opened> open(const Context& ctx, OnOutage on_outage);
 
-  // Creates a missing SQLite file, which open() shows as an empty tree. Errors: those of the storage.
+  // Creates the backup's SQLite file if it is missing. Until then, open() returns an empty tree.
+  // Errors: those of the storage.
   Result<void> create();
 
-  // In the methods below, the file system is from a result of open().
+  // The methods below take a file system that open() has returned.
 
   // Creates the guard file, which shows whether the backup is encrypted. Errors: those of the storage.
   Result<void> create_guard(const Context& ctx, FileSystem& raw) const;
 
-  // These two ignore errors, because missing digests only cost reads. Digests are saved only after they were loaded.
+  // Load and save the digests (content hashes) that let a comparison skip unchanged files. Both ignore errors, because
+  // a missing digest only makes the mirror read the file again. save_digests() does nothing before load_digests().
   void load_digests(const Context& ctx, FileSystem& files);
   void save_digests(const Context& ctx, FileSystem& files);
   bool has_unsaved_digests() const { return has_loaded_digests_ && digests_.is_dirty(); }
@@ -79,7 +84,7 @@ class BackupStore {
   DigestCache digests_;
   std::atomic<bool> has_loaded_digests_{false};
   Mutex mutex_;
-  std::array<std::shared_ptr<Backend>, 2> backends_ RAGFS_GUARDED_BY(mutex_);  // by OnOutage
+  std::array<std::shared_ptr<Backend>, 2> backends_ RAGFS_GUARDED_BY(mutex_);  // indexed by OnOutage
 };
 
 }  // namespace ragfs

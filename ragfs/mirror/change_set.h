@@ -1,6 +1,7 @@
 // ChangeSet: a bounded set of paths that may differ between a primary and its backup.
 //
-// It holds no contents and no order, because the mirror always copies the primary's current state.
+// The set stores neither file contents nor the order of the changes, because the mirror always copies the primary's
+// current state.
 // Thread safety: a value type.
 #pragma once
 
@@ -20,12 +21,13 @@ enum class ChangeScope : uint8_t {
   subtree = 1,  // also everything below it
 };
 
-// Decides whether a replaced copy is kept in the trash. Of several changes to one path, the last in this list counts.
+// Why a path has changed. The cause decides whether the old copy is kept in the trash when the mirror overwrites it. If
+// a path has several changes, the cause that comes last in this enum applies.
 enum class ChangeCause : uint8_t {
-  appended,  // kept unless the new contents start with it
-  unknown,   // kept
-  written,   // not kept: a write through RAGFS has replaced the contents
-  removed,   // kept, because a new file of that name does not make the removal final
+  appended,  // the old copy is kept unless it is a prefix of the new contents
+  unknown,   // the old copy is kept
+  written,   // the old copy is not kept, because a write through RAGFS has replaced the contents
+  removed,   // the old copy is kept, so that a removed file stays restorable even if its name is used again
 };
 
 struct Change {
@@ -40,7 +42,8 @@ class ChangeSet {
   static constexpr size_t kMaxPaths = 16'384;
   using Paths = std::map<std::string, Change, std::less<>>;
 
-  // A full set records the subtree of the root instead. `time_ns` is the monotonic time of the change.
+  // Adds a change. If the set is full, it marks the whole tree as changed instead, by adding "/" as a subtree.
+  // `time_ns` is the monotonic time of the change.
   void add(PathView path, Change change, int64_t time_ns = INT64_MAX) {
     oldest_ns_ = std::min(oldest_ns_, time_ns);
     if (paths_.size() >= kMaxPaths && !paths_.contains(path.text())) {
@@ -68,7 +71,7 @@ class ChangeSet {
     return false;
   }
 
-  // Takes the changes that do not overlap those of `other`.
+  // Removes the changes that overlap no change of `other` from this set, and returns them.
   ChangeSet extract_unrelated(const ChangeSet& other) {
     if (other.empty()) return std::exchange(*this, {});
     ChangeSet unrelated;
@@ -80,18 +83,18 @@ class ChangeSet {
     if (empty()) oldest_ns_ = INT64_MAX;
     return unrelated;
   }
-  // The set without the change that stands for a comparison of the whole trees.
+  // Returns a copy of the set without the entry for "/", which requests a full comparison of both trees.
   ChangeSet without_root() const {
     ChangeSet rest = *this;
     rest.paths_.erase("/");
     return rest;
   }
 
-  // A directory comes before its entries.
+  // The paths are sorted, so a directory comes before its entries.
   const Paths& paths() const { return paths_; }
   size_t size() const { return paths_.size(); }
   bool empty() const { return paths_.empty(); }
-  // INT64_MAX if the set is empty.
+  // The monotonic time of the oldest change, or INT64_MAX if the set is empty.
   int64_t oldest_ns() const { return oldest_ns_; }
 
  private:

@@ -16,7 +16,8 @@ namespace {
 constexpr uint64_t kMaxSingleReadBytes = 32 << 20;
 constexpr uint64_t kPrefixChunkBytes = 1 << 20;
 
-// Reads each chunk twice. If all are unchanged, the file had all of them at the time between the two passes.
+// Reads the first `size_bytes` of a file in two passes: hash_chunks() hashes each chunk, and read() fails if a chunk no
+// longer has its hash. If no chunk has changed, the data is what the file contained between the two passes.
 class StablePrefix {
  public:
   StablePrefix(const Context& ctx, FileSystem& files, PathView path, uint64_t size_bytes)
@@ -64,7 +65,7 @@ class StablePrefix {
 }  // namespace
 
 Result<DataSource> open_changing_file(const Context& ctx, FileSystem& files, PathView path, uint64_t size_bytes) {
-  // A single request also works for a file that is replaced all the time.
+  // Prefer to read the whole file in one request, because that succeeds even if the file is constantly being replaced.
   if (size_bytes <= kMaxSingleReadBytes || files.traits().costs.reads_whole) {
     const Result<FileContent> whole = files.read_file(ctx, path);
     if (whole) {

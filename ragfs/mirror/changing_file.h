@@ -9,8 +9,9 @@
 
 namespace ragfs {
 
-// Returns one state of the file, or the first `size_bytes` of one. For a file that only grows, that is an earlier
-// state. The result borrows `ctx` and `files`, and fails with io if those bytes change. Errors: those of read().
+// Returns contents that the file had at a single moment: either the whole file, or its first `size_bytes`. If the file
+// only grows, such a prefix equals an earlier version of the file. The result borrows `ctx` and `files`, and reading
+// from it fails with `io` if the bytes of the prefix change. Errors: those of read().
 Result<DataSource> open_changing_file(const Context& ctx, FileSystem& files, PathView path, uint64_t size_bytes);
 
 }  // namespace ragfs

@@ -1,6 +1,7 @@
-// The mark of a backup that lacks files. It lets a restore fail although the primary, which could tell, is gone.
+// Maintains the marker file that says that a backup lacks some of the primary's files. A restore fails if it finds the
+// marker. It has no other way to detect missing files, because the primary may be gone by then.
 //
-// New storage is marked before it gets its first copy. `raw` is the backup below its encryption.
+// A new backup gets the marker before its first copy. `raw` accesses the backup's stored bytes, without decryption.
 // All functions fail with the errors of the storage. Thread safety: no shared state.
 #pragma once
 
@@ -13,11 +14,12 @@ struct Round;
 Result<bool> is_marked_incomplete(const Context& ctx, FileSystem& raw);
 Result<void> mark_incomplete(const Context& ctx, FileSystem& raw);
 
-// Call this after a comparison of the whole tree. Marks the backup if a failed path has no copy, and removes the mark
-// if nothing has failed.
+// Call this after a full comparison. It creates the marker if a path has failed and has no copy at all. It removes the
+// marker if no path has failed, except during a hold (see reconciler.h).
 Result<void> update_incomplete_mark(Round& round);
 
-// Removes the mark if the backup has every path. Copies nothing, and stops at the first path that is missing.
+// Removes the marker if the backup has an equal copy of every path of the primary, except during a hold. Copies
+// nothing, and stops at the first path that has no such copy.
 Result<void> unmark_if_complete(Round& round);
 
 }  // namespace ragfs

@@ -19,8 +19,8 @@
 namespace ragfs {
 namespace {
 
-// All threads may hold such a file. A larger one needs up to 64 MiB for its upload, or its whole size if it is
-// encrypted.
+// Every thread may copy a file of up to this size. Only kMaxLargeFiles larger files are copied at once, because each
+// needs up to 64 MiB of memory for its upload, or its whole size if it is encrypted.
 constexpr uint64_t kMaxSmallFileBytes = 1 << 20;
 constexpr size_t kMaxLargeFiles = 8;
 
@@ -34,7 +34,8 @@ std::unexpected<Error> unstorable_name(PathView path, std::string_view reason) {
               fmt::format("{}: the backup cannot store this name ({}); rename it", path.text(), reason));
 }
 
-// exfat-fuse and SMB answer ENOENT to a name with a forbidden character.
+// Whether `error` may mean that the disk rejects a file name. ENOENT is included, because exfat-fuse and SMB return it
+// for a name with a forbidden character.
 bool is_refusal_of_name(const Error& error) {
   constexpr int kErrnos[] = {ENOENT, EINVAL, EILSEQ, ENAMETOOLONG};
   return error.code == ErrorCode::not_found || std::ranges::count(kErrnos, error.sys_errno) > 0;
@@ -43,11 +44,13 @@ bool is_refusal_of_name(const Error& error) {
 bool is_same_state(const FileInfo& a, const std::optional<FileInfo>& b) {
   if (!b || a.kind != b->kind || a.mode != b->mode) return false;
   if (a.is_dir()) return true;
-  // With encryption, the size from a read and that from a stat() can differ.
+  // Compare the sizes only if there is no version, because with encryption a read and a stat() can report different
+  // sizes for the same file.
   return a.mtime_ns == b->mtime_ns && a.version_hash == b->version_hash && (a.version_hash != 0 || a.size == b->size);
 }
 
-// A task can fail because another process has changed its directory, or because it was created after the claim.
+// Whether a task may have failed because of a concurrent change, so that it should be repeated. Another process may
+// have changed the parent directory, or the path may have been created after Ownership::claim() had looked for it.
 bool has_raced(const CopyTask& task) {
   if (task.outcome) return false;
   const ErrorCode code = task.outcome.error().code;
@@ -93,11 +96,14 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
     copy_ancestors(tasks);
     repeat_raced(tasks);
   }
-  for (CopyTask& task : std::views::reverse(tasks)) {  // a directory can be removed only after its entries
+  // Go in reverse order, because check_new_name() can remove a directory only after its entries.
+  for (CopyTask& task : std::views::reverse(tasks)) {
     check_new_name(task);
     if (!task.repeat) continue;
-    // A file has existed after the earlier removals of its path. Their records must not be kept for the next round,
-    // because they would explain a loss of that file. A directory may still have copies that need these records.
+    // Queue the path again, because its original changed during the copy. Round::repeat() also keeps the removal
+    // records of the path, and enqueue() does not. A directory needs the records, because copies below it may still
+    // have to be removed. For a file they must not be kept: the file existed after those removals, so if it were lost
+    // later, the old records would make the loss look like a deliberate removal.
     if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
       round_.repeat(task.path, *task.repeat);
     } else {
@@ -107,15 +113,17 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   return round_.end_batch();
 }
 
-// A directory gets its mode before its files arrive. A file in its place must go first, also in S3, which would accept
-// keys below it. Tasks do not create their owned parents, so that their names are checked.
+// Copies the owned ancestors of the tasks' paths that are not directories in the backup yet, from the top down. This is
+// a separate step for three reasons. A directory must have its mode before its files arrive. A file that has the
+// directory's name must be removed first, even in S3, which would accept keys below the file. And the directory's name
+// must pass check_new_name(), which would be skipped if a task created its parents implicitly.
 void Copier::copy_ancestors(std::span<const CopyTask> tasks) {
   std::set<PathView> owned;
   for (const CopyTask& task : tasks) {
     if (task.is_new) continue;
     for (PathView dir = task.path.view().parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
   }
-  // The tasks below an alias report it.
+  // Skip the ancestors that are aliases. The tasks for the paths below them detect and report the alias themselves.
   std::erase_if(owned,
                 [&](PathView dir) { return trees_.target_names.find_alias(dir).value_or(std::nullopt).has_value(); });
   FileSystem& backup = trees_.target.fs();
@@ -153,7 +161,8 @@ void Copier::repeat_raced(std::span<CopyTask> tasks) const {
   std::vector<CopyTask*> raced = addresses_of(tasks);
   std::erase_if(raced, [](const CopyTask* task) { return !has_raced(*task); });
   if (!trees_.target_names.may_have_aliases()) return run_all(raced);
-  for (CopyTask* const task : raced) try_run(*task);  // colliding names would race again
+  // Repeat the tasks one at a time, because two names that the disk cannot tell apart would otherwise race again.
+  for (CopyTask* const task : raced) try_run(*task);
 }
 
 void Copier::check_new_name(CopyTask& task) const {
@@ -167,9 +176,10 @@ void Copier::check_new_name(CopyTask& task) const {
   }
   if (task.outcome != CopyOutcome::file && task.outcome != CopyOutcome::directory) return;
   if (!trees_.target_names.find_alias(task.path).value_or(std::nullopt)) return;
-  // After a rename in the primary, another round may have put the right copy there.
+  // Leave the entry alone if the original is gone. It may have been renamed to another spelling, and the entry may be
+  // the correct copy that another round has made under that spelling.
   if (!trees_.find_original(task.path).value_or(std::nullopt)) return;
-  // The entry would pass for the copy of another path.
+  // The disk has stored the entry under another name. Remove it, because it would look like the copy of that name.
   if (round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, task.path);
   task.outcome = unstorable_name(task.path, "it lists another one instead");
 }
@@ -189,7 +199,8 @@ bool Copier::try_run(CopyTask& task, uint64_t max_bytes) const try {
   return true;
 }
 
-// The response to a read has the version too, which saves an object store the stat().
+// Looks up the original. In an object store, it reads a file that is probably small at once, because the response also
+// contains the version and so saves the stat() request.
 Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
   const Context& ctx = trees_.ctx;
   if (ctx.should_stop()) return fail_at(ErrorCode::timeout, task.path);
@@ -211,7 +222,8 @@ Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
     if (is_down) return std::unexpected(head.error());
   }
   RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, trees_.find_original(task.path));
-  // A file that is listed, but whose path the primary rejects, must be reported instead of skipped.
+  // find_original() treats a path that the primary rejects as absent. If the comparison has listed the file, call
+  // find() to get that error, so that the file is reported instead of silently skipped.
   if (!info && task.listed) RAGFS_RETURN_IF_ERROR(trees_.find(trees_.source, task.path));
   return Original{std::move(info)};
 }
@@ -228,7 +240,8 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task, const Original& ori
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(task.path));
   if (is_same_state(*before, after)) return stored;
   if (after && after->kind == before->kind) {
-    // A log changes during every copy, and must not fill the trash.
+    // The original changed during the copy, so copy it again. Treat the change as an append: a growing log file changes
+    // during every copy, and would otherwise add an old copy to the trash each time.
     if (stored == CopyOutcome::file || stored == CopyOutcome::directory) task.repeat = {.cause = ChangeCause::appended};
     return stored;
   }
@@ -257,7 +270,7 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const Original& opened) const 
   if (!record.owns(task.path)) return not_owned(record.boundary(task.path));
   if (task.copy && task.copy->kind == FileKind::other) return not_owned(task.path);
 
-  // A shared directory may have been removed by the other program.
+  // The parent is a directory that we share with another program. Create it again in case that program has removed it.
   if (!task.copy && task.path.view().depth() > 1 && record.boundary(task.path) == task.path.view()) {
     RAGFS_RETURN_IF_ERROR(round_.lease.renew());
     RAGFS_RETURN_IF_ERROR(trees_.target.fs().ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
@@ -294,7 +307,8 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
     const CreationHints hints{.is_absent = task.is_new, .has_parent = task.is_new};
     Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode, hints);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
-    // Another task may have created it under a colliding name.
+    // If the disk may have aliases, report already_exists: another task may have created the directory under a
+    // different spelling, which the disk cannot tell from ours.
     if (!created && trees_.target_names.may_have_aliases()) return created;
   }
   return store_attributes(task.path, original, /*is_plaintext=*/false);
@@ -309,7 +323,7 @@ Result<void> Copier::store_file(const CopyTask& task, const Original& opened) co
 
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> current, trees_.find_original(task.path));
   if (!current || is_same_state(original, current)) return stored;
-  // The file has changed while it was read, and may do so during every attempt.
+  // The file changed while it was read, and may change during every attempt. Read it in a way that tolerates this.
   RAGFS_ASSIGN_OR_RETURN(const DataSource snapshot,
                          open_changing_file(trees_.ctx, trees_.source.fs(), task.path, current->size));
   RAGFS_PAUSE_POINT("mirror.read");
@@ -324,7 +338,8 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
     RAGFS_RETURN_IF_ERROR(write(task, content));
     return store_attributes(task.path, original, is_plaintext);
   }
-  // An operator's repair also finds damage that has left the copy's version unchanged.
+  // An operator's repair reads the copy instead of trusting its stored digest, so that it also finds damage that has
+  // left the copy's version unchanged.
   const Result<bool> is_equal = round_.authority >= Authority::repairing
                                     ? have_same_bytes(trees_.target.open(ctx, task.path), content)
                                     : trees_.target.has_content(ctx, task.path, *task.copy, content);
@@ -338,20 +353,25 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
 Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const {
   if (!task.copy) return true;
   if (task.change.cause == ChangeCause::written) {
-    // After a loss, an application creates its files again. That must not replace the only copy of the lost ones.
+    // During a hold, keep a copy that is older than the hold. After a loss, an application may create its files again,
+    // and these writes must not destroy the only copies of the lost contents.
     return task.copy->mtime_ns >= round_.record().header.held_at_ns;
   }
   if (task.change.cause != ChangeCause::appended || content.size <= task.copy->size) return false;
-  // The file may have been damaged before the append.
+  // Drop the old copy only if it is a prefix of the new contents, because the original may have been damaged before the
+  // append.
   Result<bool> is_prefix =
       trees_.target.has_content(trees_.ctx, task.path, *task.copy, {task.copy->size, content.read});
-  if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;  // io: see store_file()
+  // After an error, keep the old copy. Only `io` is returned, because it can mean that the original is changing, which
+  // store_file() handles.
+  if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;
   return is_prefix;
 }
 
 Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
   if (round_.attributes.get(task.path).is_plaintext) return {};
-  if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {  // nothing is recorded about such a copy
+  // The attribute table has no entry for a copy from before the takeover, so judge by the new contents instead.
+  if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
     if (is_plain_text(bytes.view())) return {};
   }
@@ -364,18 +384,21 @@ Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource&
 Result<void> Copier::write(const CopyTask& task, const DataSource& content) const {
   FileSystem& backup = trees_.target.fs();
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
-  if (task.copy && (task.copy->mode & 0200) == 0) {  // the copy of a read-only file
+  // The copy of a read-only file must be made writable first.
+  if (task.copy && (task.copy->mode & 0200) == 0) {
     RAGFS_RETURN_IF_ERROR(backup.chmod(trees_.ctx, task.path, (task.copy->mode & kCopiedModeBits) | 0200));
   }
   const auto read = [&](uint64_t offset, uint64_t size) -> Result<Bytes> {
     ++trees_.counters.steps;
     Result<Bytes> chunk = content.read(offset, size);
-    RAGFS_RETURN_IF_ERROR(round_.lease.renew());  // a long upload must not be completed after a promotion
+    // Renew the lease for each chunk, so that a long upload stops if the backup is promoted meanwhile.
+    RAGFS_RETURN_IF_ERROR(round_.lease.renew());
     return chunk;
   };
-  // We have just looked at the path, so an object store need not repeat these checks.
+  // We have just looked up the path, so tell an object store to skip its own checks of the path and its parent.
   const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value() || task.is_new};
-  // Another task may be creating a colliding name, and another process may have made a copy since the lookup.
+  // Create a new copy exclusively. Another task may be creating a name that the disk cannot tell from this one, and
+  // another process may have copied the file since our lookup.
   const WriteFlag flag = task.copy ? WriteFlag::create : WriteFlag::create_new;
   RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints, flag));
   ++trees_.counters.copied;
@@ -396,12 +419,13 @@ Result<void> Copier::store_attributes(PathView path, const FileInfo& original, b
 Result<FileInfo> Copier::apply_mode(PathView path, const FileInfo& original) const {
   FileSystem& backup = trees_.target.fs();
   if (!stores_modes(backup)) return FileInfo{.kind = original.kind};
-  // The mirror must remain able to read a file, and to change a directory.
+  // Always add some permissions for the owner, because the mirror must still be able to read a copied file and to
+  // change a copied directory.
   const uint32_t mode = (original.mode & kCopiedModeBits) | (original.is_dir() ? 0700 : 0400);
   RAGFS_ASSIGN_OR_RETURN(FileInfo copy, backup.stat(trees_.ctx, path));
   if ((copy.mode & kCopiedModeBits) == mode || !round_.record().owns(path)) return copy;
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
-  (void)backup.chmod(trees_.ctx, path, mode);  // not every disk stores modes
+  (void)backup.chmod(trees_.ctx, path, mode);  // errors are ignored, because not every disk stores modes
   return backup.stat(trees_.ctx, path);
 }
 

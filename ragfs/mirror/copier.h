@@ -1,9 +1,10 @@
-// Copier: gives paths of a backup the current contents and modes of the primary. Pruner removes the surplus.
+// Copier: copies the current contents and modes of paths from the primary to a backup. Copies whose originals are gone
+// are removed by Pruner.
 //
-// Any number of them may work on one backup, in any process, without a lock. One may therefore write an old state over
-// the newer copy of another. To repair that, each one looks at the primary again after it has changed the backup, and
-// repeats the path if the state is no longer the one that it copied. The last one to write a path has thus either
-// copied the final state, or will copy again.
+// Several Copiers, also in different processes, may work on one backup without a lock. A slow Copier may therefore
+// overwrite a newer copy with older contents. To repair this, each Copier looks up the original again after it has
+// changed the backup, and queues the path again if the original has changed. The last Copier that writes a path has
+// thus either copied the final state, or will copy the path again.
 // Thread safety: belongs to the thread of its round.
 #pragma once
 
@@ -18,31 +19,35 @@ namespace ragfs {
 
 enum class CopyOutcome : uint8_t {
   file,
-  directory,   // without its entries
-  absent,      // the primary has nothing to copy there. Symlinks and special files count as absent.
-  vanished,    // the original was removed while it was copied
-  blocked,     // the primary has a file, and the backup a directory
-  name_taken,  // in the backup, the path or an ancestor is an alias of an entry that may be surplus
+  directory,  // the directory itself was copied, but not its entries
+  absent,     // the primary has nothing to copy at the path; symlinks and special files count as absent
+  vanished,   // the original was removed while it was copied
+  blocked,    // the primary has a file, and the backup a directory
+  // The path or one of its ancestors is an alias in the backup (see name_checker.h): the name reaches an entry with
+  // another spelling. That entry may have no original any more, in which case Pruner can free the name.
+  name_taken,
 };
 
 struct CopyTask {
   Path path;
   Change change = {};
   bool has_two_kinds = false;  // an S3 backup has both a file and a directory there
-  // What a comparison has listed. It may be outdated.
-  std::optional<FileInfo> listed = {};  // the original
-  bool is_new = false;                  // an object store has no copy, and no file in the place of an ancestor
+  // The next two fields come from the listings of a comparison, and may be outdated.
+  std::optional<FileInfo> listed = {};  // the original, as the comparison has listed it
+  // The backup is an object store, has no copy of the path, and has no file in the place of an ancestor.
+  bool is_new = false;
 
   // Set by Copier:
   Result<CopyOutcome> outcome = CopyOutcome::absent;
-  std::optional<FileInfo> copy = {};  // the previous one; for `vanished`, the new one
+  std::optional<FileInfo> copy = {};  // the copy that the task found; for `vanished`, the copy after the write
   std::optional<Change> repeat = {};
-  Path alias = {};  // for `name_taken`
-  // For `vanished`, if the task has found an earlier copy: the trash folder of its batch, whose name is a time.
+  Path alias = {};  // for `name_taken`: the prefix of `path` that is an alias
+  // Set for `vanished` if the backup already had a copy before the task wrote. The value is the trash folder of the
+  // task's batch, whose name gives the time at which the batch began. See Pruner::find_late_overwrites().
   std::optional<Path> found_copy_at = {};
 };
 
-// The errors for the outcomes `blocked` and `name_taken`, if the obstacle stays.
+// Return the errors for the outcomes `blocked` and `name_taken`, if the entry that is in the way cannot be removed.
 std::unexpected<Error> fail_blocked(PathView path);
 std::unexpected<Error> fail_name_taken(PathView alias);
 
@@ -51,13 +56,14 @@ class Copier {
   // Borrows `round`.
   explicit Copier(Round& round) : round_(round), trees_(round.trees) {}
 
-  // Sets the outcome of each task. Their paths must differ. Errors: those of BackupLease, which concern all tasks.
+  // Copies the path of each task, and sets the task's outcome. No two tasks may have the same path.
+  // Errors: those of BackupLease, which concern all tasks.
   Result<void> copy(std::span<CopyTask> tasks);
 
  private:
   struct Original {
-    std::optional<FileInfo> info;            // empty if it is absent
-    std::optional<DataSource> content = {};  // if `info` is from a read
+    std::optional<FileInfo> info;            // empty if the primary lacks the path
+    std::optional<DataSource> content = {};  // set if `info` came from a read, which also opened the contents
   };
 
   void copy_ancestors(std::span<const CopyTask> tasks);
@@ -67,8 +73,8 @@ class Copier {
   // Sets an error if the backup has refused or altered the name of a new copy.
   void check_new_name(CopyTask& task) const;
 
-  // These run on several threads.
-  // Returns false, and changes nothing, if the original is a file of more than `max_bytes`.
+  // The methods below run concurrently on several threads.
+  // Runs one task. Returns false, and changes nothing, if the original is a file of more than `max_bytes`.
   bool try_run(CopyTask& task, uint64_t max_bytes = UINT64_MAX) const;
   Result<Original> open_original(const CopyTask& task) const;
   Result<CopyOutcome> copy_and_recheck(CopyTask& task, const Original& before) const;
@@ -83,7 +89,7 @@ class Copier {
   Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
   Result<void> write(const CopyTask& task, const DataSource& content) const;
   Result<void> store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const;
-  // Gives the copy as much of the mode as possible, and returns its kind and mode.
+  // Applies the original's mode to the copy as far as possible, and returns the copy's resulting kind and mode.
   Result<FileInfo> apply_mode(PathView path, const FileInfo& original) const;
 
   Round& round_;

@@ -14,8 +14,8 @@
 namespace ragfs {
 namespace {
 
-// Each running batch of a mirror has one folder, and nothing shows whether a batch has ended. We assume that it has,
-// once this many later ones have begun.
+// A mirror's batch adds entries to its trash folder until the batch ends, but the backup does not show whether it has
+// ended. We assume that only the newest folders, up to this number, can still get entries.
 constexpr size_t kMaxGrowingFolders = 64;
 
 std::string digits_of(std::string text) {
@@ -59,12 +59,14 @@ Result<std::vector<CopyFolder>> CopyFolders::list_trash() const {
 Result<void> CopyFolders::remember_entries(std::span<const CopyFolder> folders) {
   std::vector<Result<std::vector<uint64_t>>> entries(folders.size());
   run_in_parallel(ctx_, concurrency_, folders.size(), [&](size_t i) {
-    const size_t newest_first = folders.size() - 1 - i;  // the newest folder is the most likely one to grow
+    // Start with the newest folder, because it is the most likely to get new entries while we are listing.
+    const size_t newest_first = folders.size() - 1 - i;
     entries[newest_first] = list_entries(folders[newest_first]);
   });
   for (size_t i = 0; i < folders.size(); ++i) {
     if (!entries[i] && entries[i].error().sys_errno == EACCES) {
-      complete_folders_.insert(folders[i].root);  // another user's folder is an error only if the options select it
+      // Ignore another user's folder here. If the options select it, the restore reports the error when it reads it.
+      complete_folders_.insert(folders[i].root);
       continue;
     }
     RAGFS_RETURN_IF_ERROR(entries[i]);
@@ -97,7 +99,8 @@ std::vector<CopyFolder> CopyFolders::current() const {
 }
 
 Result<std::vector<CopyFolder>> CopyFolders::list_trash_again() {
-  // The table is read before the listing. If it shows no retry, each move within the trash has then already ended.
+  // Read the attribute table before listing the trash. If the table shows no pending retry, then the earlier retries
+  // have finished moving their copies between trash folders, and the listing cannot miss those copies.
   AttributeTable& attributes = stores_.back().attributes;
   RAGFS_RETURN_IF_ERROR(attributes.load());
   if (attributes.has_retry_folders()) has_retries_ = true;
@@ -118,13 +121,15 @@ bool CopyFolders::is_selected(const CopyFolder& folder) const {
   return !folder.is_trash() || !options_.trash_since || digits_of(folder.root.text()) >= *options_.trash_since;
 }
 
-// Data that the mirror does not own may still be an older backup, so it is restored if the user names it.
+// Only a restore of the whole mount omits data that the mirror does not own. If the user names a path, that path is
+// restored anyway, because the data may be an older backup.
 bool CopyFolders::is_unrelated(const CopyFolder& folder, PathView path) const {
   if (!root_.is_root() || folder.is_trash()) return false;
   return !folder.store->record.is_restorable(path) && !folder.store->latest_record.is_restorable(path);
 }
 
-// A mirror adds a name to the record before it writes there, so a record that is read after the listing has that name.
+// Reads the ownership record again if a listed entry seems to be unrelated, because a running mirror may have just
+// created it. A mirror claims a name before it writes there, so a record that is read after the listing has the name.
 Result<void> CopyFolders::on_listing(const CopyFolder& folder, PathView dir, const std::vector<FileInfo>& entries) {
   const auto seems_unrelated = [&](const FileInfo& entry) {
     const Result<Path> path = Path::join(dir, entry.name);
@@ -145,8 +150,9 @@ Result<FileInfo> CopyFolders::stat(const CopyFolder& folder, PathView path) cons
   return info;
 }
 
-// A mirror saves the attribute table at the end of a batch. Until then, the table has the mode of a copy that was moved
-// to the trash under the copy's old path.
+// If a copy in the trash has no entry in the attribute table, this uses the entry for the copy's old path, unless that
+// entry describes a different, current copy. The reason is that a mirror saves the table only at the end of a batch, so
+// the mode of a copy that was just moved is still stored under the old path.
 uint32_t CopyFolders::mode_of(const CopyFolder& folder, PathView path, const FileInfo& copy) const {
   const AttributeTable& attributes = folder.store->attributes;
   const Path stored = *Path::concat(folder.root, path);

@@ -1,7 +1,7 @@
 // CopyFolders: the trees from which a restore takes its copies. These are the backup's root and the trash's folders.
 //
-// A mirror may move copies from the root to the trash during the restore. This class therefore lists the trash again on
-// request, and knows which of its entries have arrived since the start.
+// A mirror may move copies from the backup's root to the trash during the restore. This class can therefore list the
+// trash again, and knows which entries have *arrived*, that is, were moved to the trash after the restore began.
 // Thread safety: the const methods may be called concurrently.
 #pragma once
 
@@ -19,7 +19,8 @@
 
 namespace ragfs {
 
-// Storage that holds copies, with its records.
+// One storage that may hold copies, with its attribute table and ownership record. It is the backup or the primary,
+// which has a trash of its own if it was once a backup.
 struct CopyStore {
   CopyStore(const Context& ctx, const StoredTree& stored)
       : tree(stored), attributes(ctx, *stored.raw), names(ctx, *stored.raw) {}
@@ -27,8 +28,8 @@ struct CopyStore {
   const StoredTree& tree;
   AttributeTable attributes;
   mutable NameChecker names;
-  OwnershipRecord record;         // at the start of the restore
-  OwnershipRecord latest_record;  // a mirror may have added names since then, and given up others
+  OwnershipRecord record;         // as read at the start of the restore
+  OwnershipRecord latest_record;  // as read last; a mirror may have claimed or released names since the start
 };
 
 // One tree of copies: the backup's root, or a folder of the trash.
@@ -42,7 +43,7 @@ struct CopyFolder {
 // All methods that return a Result fail with the errors of the storage.
 class CopyFolders {
  public:
-  // Borrows the first four. `root` is the path to restore.
+  // Borrows `ctx`, `trees`, `root` and `options`. `root` is the path to restore.
   CopyFolders(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
               Concurrency concurrency)
       : ctx_(ctx), trees_(trees), root_(root), options_(options), concurrency_(concurrency) {}
@@ -50,20 +51,22 @@ class CopyFolders {
   // Reads the records, and lists the trash. Call this first.
   Result<void> open();
 
-  // The backup's root, unless there is no backup.
+  // Returns the backup's root, which holds the current copies. The result is empty if there is no backup.
   std::vector<CopyFolder> current() const;
   // The folders of the trash that the options selected at the start, oldest first.
   const std::vector<CopyFolder>& initial_trash() const { return initial_trash_; }
-  // Returns the folders that may have selected entries now, newest first. Call this after the walk of current().
+  // Lists the trash again, and returns the folders that may hold entries to restore, newest first. These are the
+  // selected folders, and those in which entries may have arrived. Call this after the walk of current().
   Result<std::vector<CopyFolder>> list_trash_again();
 
-  // Whether a mirror has moved the entry to the trash since the start.
+  // Whether a mirror has moved the copy of `path` into the trash folder `folder` since the restore began.
   bool has_arrived(const CopyFolder& folder, PathView path) const;
   // False for trash that is older than RestoreOptions::trash_since.
   bool is_selected(const CopyFolder& folder) const;
-  // Whether a mirror may move entries within the trash, as it does when a retry succeeds.
+  // Whether the attribute table has shown a failed removal or overwrite. If its retry succeeds, the mirror moves the
+  // copy from one trash folder to another.
   bool has_retries() const { return has_retries_; }
-  // Whether an entry that vanishes from `folder` may be in the result of list_trash_again().
+  // Whether an entry that vanishes from `folder` may have been moved to a folder that list_trash_again() returns.
   bool may_move(const CopyFolder& folder) const { return options_.uses_trash && (!folder.is_trash() || has_retries_); }
 
   // Whether the restore omits `path`, because the mirror did not write it.
@@ -71,14 +74,14 @@ class CopyFolders {
   // Call this for each listing of `folder`, before is_unrelated() is asked about its entries.
   Result<void> on_listing(const CopyFolder& folder, PathView dir, const std::vector<FileInfo>& entries);
 
-  // An alias and a reserved path count as not_found.
+  // Looks up the copy of `path` in `folder`. Fails with not_found also for an alias or a reserved path.
   Result<FileInfo> stat(const CopyFolder& folder, PathView path) const;
-  // The mode of the original.
+  // Returns the mode that the original of `copy` had.
   uint32_t mode_of(const CopyFolder& folder, PathView path, const FileInfo& copy) const;
 
  private:
   Result<void> add_store(const StoredTree& tree);
-  // Oldest first.
+  // Returns all trash folders of the primary and the backup, oldest first.
   Result<std::vector<CopyFolder>> list_trash() const;
   Result<void> remember_entries(std::span<const CopyFolder> folders);
   // Returns the hashes of the stored paths at and below `root_`.
@@ -93,8 +96,10 @@ class CopyFolders {
   const Concurrency concurrency_;
   std::deque<CopyStore> stores_;  // the primary, and then the backup
   std::vector<CopyFolder> initial_trash_;
-  std::set<Path> complete_folders_;               // of the trash; their batches had ended at the start
-  std::unordered_set<uint64_t> initial_entries_;  // of the other folders, by the hash of the stored path
+  // The trash folders that are assumed to get no more entries, because their batches had ended at the start.
+  std::set<Path> complete_folders_;
+  // The entries that the other trash folders had at the start, as hashes of their stored paths.
+  std::unordered_set<uint64_t> initial_entries_;
   bool has_retries_ = false;
 };
 

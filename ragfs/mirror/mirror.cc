@@ -16,21 +16,26 @@
 namespace ragfs {
 namespace {
 
-// Changes wait this long, so that they share the fixed requests of a round, and most writers wake no thread.
+// A change waits this long before it is copied. Several changes then share the requests that every round needs, and
+// most writers do not have to wake a thread.
 constexpr int64_t kGatherMs = 200;
-constexpr int64_t kLongRoundMs = 1'000;  // then the auxiliary task starts
+constexpr int64_t kLongRoundMs = 1'000;  // once a round has run this long, the auxiliary task starts
 constexpr int64_t kOperatorPollMs = 2'000;
 constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
-constexpr int64_t kCommandStallMs = 60'000;  // a large listing reports no progress
-constexpr uint64_t kMaxCommandRounds = 8;    // a file that another process keeps writing never settles
+// A short command waits this long without progress, because listing a large directory reports none.
+constexpr int64_t kCommandStallMs = 60'000;
+// Limits the rounds for which a short command extends its wait, because a file that another process keeps writing would
+// be queued again forever.
+constexpr uint64_t kMaxCommandRounds = 8;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
-constexpr int kMaxRepairPasses = 5;  // a busy primary never settles
+// Limits the passes of a repair, because each pass finds new differences if the primary keeps changing.
+constexpr int kMaxRepairPasses = 5;
 
 }  // namespace
 
-// The listings of two buckets then cost less than $5 a month.
+// The pause grows with the tree, so that the LIST requests for two S3 buckets cost less than $5 a month.
 int64_t comparison_pause_ms(uint64_t paths) {
   constexpr int64_t kPausePerPathMs = 10;
   constexpr int64_t kMinPauseMs = 300'000;
@@ -46,7 +51,7 @@ Mirror::Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backu
   auxiliary_.stop();
 }
 
-// The tasks wake each other, so all must end before any is destroyed.
+// The tasks wake each other, so all of them must be stopped before any of them is destroyed.
 Mirror::~Mirror() {
   comparer_.stop();
   auxiliary_.stop();
@@ -83,7 +88,7 @@ void Mirror::add_change(PathView path, Change change) {
     auxiliary_due = state_.auxiliary_due;
   }
   const Deadline gathered = Deadline::in_ms(kGatherMs);
-  (void)copier_.wake_at(gathered);  // if no thread can start, the next change tries again
+  (void)copier_.wake_at(gathered);  // errors are ignored: if no thread can start, the next change tries again
   if (!auxiliary_due.is_never()) {
     (void)auxiliary_.wake_at(Deadline::at_ns(std::max(gathered.at_monotonic_ns(), auxiliary_due.at_monotonic_ns())));
   }
@@ -132,7 +137,8 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
   RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;
-  // Not even the guard file may be written to a bare mount point.
+  // Acquire the lease before creating the guard file. If the backup's disk is not mounted, the lease is refused, and
+  // nothing is written into the empty mount point.
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
   RAGFS_RETURN_IF_ERROR(BackupLease(trees).acquire(authority));
   RAGFS_RETURN_IF_ERROR(mark_incomplete(ctx, *opened.tree.raw));
@@ -179,7 +185,8 @@ void Mirror::record_hold(const OwnershipRecord& record) {
   }
   if (held_files == 0) return log(LogLevel::info, "backup_released", "an operator has ended the hold");
   log(LogLevel::warn, "backup_held", describe_hold(held_files));
-  (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));  // to notice the end of the hold
+  // Make the comparing task poll the backup, so that this process notices when an operator ends the hold.
+  (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));
 }
 
 Result<void> Mirror::compare_trees(Round& round, Reading reading) {
@@ -192,14 +199,16 @@ Result<void> Mirror::compare_trees(Round& round, Reading reading) {
   return compared;
 }
 
-// A removal can cause new differences in an object store: a directory disappears with its last object, and an object
-// can hide a directory of its name. The copying task must not get that work while a repair runs. It lacks the repair's
-// authority, and would take the copies that are not removed yet for a loss.
+// A repair may need several passes, because a removal can cause new differences in an object store: a directory
+// disappears with its last object, and removing an object can reveal a directory of the same name. The repair does that
+// work itself instead of queueing it for the copying task. That task has only Authority::copying, and would treat the
+// copies that the repair has not removed yet as a loss.
 Result<void> Mirror::compare_until_settled(const Round& round, Reading reading) {
   for (int passes = 1;; ++passes) {
     ChangeSet remaining;
     const auto enqueue = [&](PathView path, Change change) {
-      // A growing log never settles, and each pass would put another copy of it into the trash.
+      // Leave a file that is still being written to the copying task. A growing log file would differ in every pass,
+      // and each pass would put another copy of it into the trash.
       if (change.cause == ChangeCause::appended) return round.enqueue(path, change);
       remaining.add(path, change);
     };
@@ -275,7 +284,8 @@ Result<StoredTree> Mirror::open_decrypted(const Context& ctx, OnOutage on_outage
 
 bool Mirror::begin_restore(const Context& ctx) {
   restoring_ = Restoring::other_tree;
-  // If the backup is down, the next comparison by its primary finds the restored files.
+  // If the backup is down, the restored files are not queued. If this mount is the backup's primary, its next full
+  // comparison copies them.
   const Result<BackupStore::Opened> opened = open_stores(ctx, OnOutage::wait);
   if (!opened) return false;
   const TreePair trees{ctx, *primary_, backup_, counters_, opened->tree};
@@ -299,7 +309,8 @@ Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
 
 Deadline Mirror::copy_changes() {
   if (restoring_ != Restoring::no) return Deadline::never();
-  const Removals ended = removals_.own_ended();  // first, so that the queue has their paths
+  // Get the ended removals before taking the queue. Their paths are then certain to have been queued already.
+  const Removals ended = removals_.own_ended();
   ChangeSet changes;
   ChangeSet outstanding;
   bool is_flush = false;
@@ -321,7 +332,8 @@ Deadline Mirror::copy_changes() {
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
   outstanding.merge(retry_.failed);
-  // A short command runs no comparison, but its own changes may be all that a new backup needs.
+  // A short command runs no comparison, which would remove the "incomplete" marker of a new backup. If the command has
+  // created the backup, its own changes may have completed it, so it checks that when it closes.
   const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
@@ -347,8 +359,8 @@ Deadline Mirror::copy_changes() {
   return retry_.failed.empty() ? Deadline::never() : retry_.due;
 }
 
-// The two copying tasks never take overlapping changes, so neither repeats the work of the other. This one passes its
-// failures to the other, which retries and reports them.
+// Runs one round of the auxiliary task. This task and the copying task never take overlapping changes, so neither
+// repeats the work of the other. Failed changes go back into the queue, and the copying task retries and reports them.
 Deadline Mirror::copy_unrelated_changes() {
   if (restoring_ != Restoring::no) return Deadline::never();
   Removals ended = removals_.own_ended();
@@ -364,7 +376,8 @@ Deadline Mirror::copy_unrelated_changes() {
     outstanding.merge(state_.taken);
     state_.taken_by_auxiliary = changes;
   }
-  // After an overflow, the root stands for the paths of other records, but not of those that this round applies.
+  // After a ChangeSet has overflowed, its entry "/" stands for unknown paths, and would keep every removal record from
+  // being deleted. Ignore that entry, and instead delete only the records whose own paths this round applies.
   outstanding = outstanding.without_root();
   std::erase_if(ended, [&](const auto& record) {
     const auto change = changes.paths().find(record.second.path.text());
@@ -415,7 +428,8 @@ Deadline Mirror::compare_all(const Context& ctx) {
   state_.comparing.paths = result ? 0 : 1;
   state_.comparing.oldest_ns = result ? INT64_MAX : std::min(state_.comparing.oldest_ns, start_ns);
   if (retry.is_never() || is_down) return Deadline::earlier(retry, next);
-  // A path that keeps failing must not make a large tree be listed every minute.
+  // Lengthen the retry pause for a large tree. A path that keeps failing would otherwise make the mirror list the whole
+  // tree every minute.
   const int64_t extra_pause_ms = comparison_pause_ms(compared_paths_) - comparison_pause_ms(0);
   return Deadline::earlier(Deadline::in_ns(retry.remaining_ns() * (1 + extra_pause_ms / kMaxRetryMs)), next);
 }
@@ -457,7 +471,8 @@ bool Mirror::request_flush() {
 std::optional<uint64_t> Mirror::poll_flush() {
   const MutexLock lock(mutex_);
   if (!state_.is_flush_requested && !state_.copying.is_running && state_.taken_by_auxiliary.empty()) {
-    if (state_.queued.empty() || state_.is_down) return std::nullopt;  // the failed paths are not in the queue
+    // Stop waiting if the backup is down, or if at most failed paths are left. Those are in `retry_`, not in the queue.
+    if (state_.queued.empty() || state_.is_down) return std::nullopt;
     (void)copier_.wake();
   }
   round_ended_.wait_until(mutex_, Deadline::in_ms(kFlushPollMs));
@@ -469,7 +484,8 @@ void Mirror::wait_for_flush(int64_t start_ns, const std::function<void(uint64_t 
   const std::optional<uint64_t> first_round = poll_flush();
   uint64_t steps = counters_.steps;
   uint64_t files = counters_.copied + counters_.removed;
-  int64_t stalled_ms = 0;  // counts waits, so that a pause of the whole process is no stall
+  // Count the polls instead of reading the clock, so that a suspended process does not mistake its pause for a stall.
+  int64_t stalled_ms = 0;
   for (std::optional<uint64_t> round = first_round; round && !is_interrupted(); round = poll_flush()) {
     const uint64_t previous_steps = std::exchange(steps, counters_.steps.load());
     const uint64_t previous_files = std::exchange(files, counters_.copied + counters_.removed);
@@ -481,7 +497,7 @@ void Mirror::wait_for_flush(int64_t start_ns, const std::function<void(uint64_t 
   }
   {
     const MutexLock lock(mutex_);
-    state_.has_changes_since_close = false;  // do not wait for the same changes twice
+    state_.has_changes_since_close = false;  // a further close() must not wait for the same changes again
     if (state_.queued.empty() && state_.copying.paths == 0 && state_.taken_by_auxiliary.empty()) return;
   }
   log(LogLevel::warn, "backup_incomplete",
@@ -514,14 +530,15 @@ void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
   }
 }
 
-// The parent copies the changes that were queued before fork().
+// The child starts with an empty queue, because the parent copies the changes that were queued before fork().
 void Mirror::reset_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
   abandon(&mutex_, &round_ended_, &state_, &retry_);
   removals_.reset_in_child();
   primary_->running() = 0;
   polls_until_.reset();
   is_inherited_ = true;
-  // The child has its own copy of a primary in memory, which must not overwrite the parent's backup.
+  // If the primary is in memory, the child has a separate copy of it. Do not mirror that copy, because it would
+  // overwrite the parent's backup.
   if (primary_->files().traits().process_local) copier_.request_stop();
 }
 

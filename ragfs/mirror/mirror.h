@@ -1,8 +1,10 @@
 // Mirror: keeps one backup equal to its primary, in the background (docs/internals/mirror.md).
 //
-// One task copies the paths that this process has changed. While its round takes long, an auxiliary task copies the new
-// changes of unrelated paths. A third task compares the whole trees at the start and periodically, which finds all
-// other changes. A child of fork() starts them with its first change.
+// It has three background tasks, which work in rounds (round.h):
+// - The copying task copies the paths that this process has changed.
+// - The auxiliary task runs while a round of the copying task takes long, and copies new changes of other paths.
+// - The comparing task compares both trees in full, at the start and periodically, and so finds all other changes.
+// In a child of fork(), the tasks start with the child's first change. For "hold" and "lost", see reconciler.h.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -29,20 +31,21 @@ namespace ragfs {
 enum class Reading : uint8_t;
 struct Round;
 
-// The default pause after a comparison of that many files and directories.
+// Returns the default pause between two full comparisons, for a tree with `paths` files and directories.
 int64_t comparison_pause_ms(uint64_t paths);
 
 class Mirror {
  public:
-  // `compare_ms` is MountConfig::backup_compare_ms, or empty for a short command, which compares nothing. Sends no
-  // request.
+  // `compare_ms` is MountConfig::backup_compare_ms. It is empty for a "short command", which is a CLI command that
+  // exits after its work and runs no background comparison. The constructor sends no request.
   Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backup, std::optional<int64_t> compare_ms,
          std::shared_ptr<Log> log);
   ~Mirror();
 
-  // Errors: config if the backup responds by `deadline`, and overlaps the primary or has other encryption.
+  // Checks the backup at start-up. A backup that does not respond by `deadline` passes the check.
+  // Errors: config if the backup overlaps the primary, or if its encryption differs from the configured one.
   Result<void> check_storage(Deadline deadline);
-  // Begins the first comparison. The backup counts as lagging until that has succeeded.
+  // Begins the first full comparison. status() reports pending work and a lag until that comparison has succeeded.
   void start();
   // Queues a path after it has changed in the primary. Never waits for I/O.
   void add_change(PathView path, Change change);
@@ -56,36 +59,41 @@ class Mirror {
   // Sends no request.
   BackupStatus status() const;
 
-  // Changes nothing. Errors: invalid_operation if the backup refuses this primary or is held; those of the storage.
+  // Checks that the mirror can work, without writing anything.
+  // Errors: invalid_operation if the backup refuses this primary or has a hold; those of the storage.
   Result<void> check(const Context& ctx, OnOutage on_outage);
-  // Changes nothing. Errors: invalid_operation if the backup admits users that the primary does not.
+  // Changes nothing. Errors: invalid_operation if some local users can read the backup but not the primary.
   Result<void> check_privacy() const;
 
   // The methods below are an operator's commands, so they read the backup with OnOutage::wait.
 
   // See verify_backup().
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
-  // Like verify(), but removes the differences. For `force`, see Authority::forcing. Errors: those of check().
+  // Like verify(), but also repairs the differences. For `force`, see Authority::forcing. Errors: those of check().
   Result<void> synchronize(const Context& ctx, bool force = false, const FileSink& on_file = {});
-  // Makes this mount the backup's primary, if it has every copy. It compares the trees twice, and passes the files
-  // of both comparisons to `on_file`. Errors: those of check().
+  // Makes this mount the backup's primary, if the mount has every file that the backup has a copy of. It compares the
+  // trees twice, and calls `on_file` for the files of both comparisons. Errors: those of check().
   Result<void> take_over(const Context& ctx, const FileSink& on_file = {});
   // Returns the backup for restore_files(). Errors: not_found if it cannot be decrypted; those of BackupStore::open().
   Result<StoredTree> open_backup(const Context& ctx) { return open_decrypted(ctx, OnOutage::wait); }
-  // Pauses the copying. The writes until end_restore() are copied only if this is the backup's current primary, and
-  // the copies that they replace go to the trash. Returns whether it is.
+  // Pauses the copying until end_restore(), and returns whether this mount is the backup's current primary. If it is,
+  // the writes of the restore are copied afterwards, and the copies that they replace go to the trash. Otherwise those
+  // writes are not queued.
   bool begin_restore(const Context& ctx);
-  // Ends a hold if the primary has its files again, unless the user still `needs_trash`, which could then expire.
-  // Never takes the backup over. Errors: those of synchronize().
+  // Resumes the copying, and ends a hold if the primary has its lost files again. With `needs_trash`, the hold stays,
+  // because the user still needs the trash and it could expire without the hold. This never makes the mount the
+  // backup's new primary. Errors: those of synchronize().
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
-  // Ends the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a backup
-  // fails, makes no progress for 5 s, or needs more than 60 s. A short command has no successor that would copy them,
-  // so it waits while there is progress. Later changes are still copied.
+  // Stops the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a
+  // backup fails, makes no progress for 5 s, or needs more than 60 s. A short command waits for as long as it makes
+  // progress, because no later process may run a comparison that would copy its changes. Changes that are made after
+  // close() are still copied.
   // `on_progress` receives the number of files that were copied or removed since its last call.
   static void close(std::span<const std::shared_ptr<Mirror>> mirrors,
                     const std::function<void(uint64_t files)>& on_progress = {});
-  // Calls close() and ends the tasks. A mirror whose storage hangs is leaked, so that the process can exit.
+  // Calls close() and stops the tasks. If a task hangs in a storage call, its mirror is deliberately leaked instead of
+  // destroyed, so that the process can exit.
   static void stop(std::span<const std::shared_ptr<Mirror>> mirrors);
 
  private:
@@ -99,7 +107,8 @@ class Mirror {
     bool is_running = false;
     std::string error;
     bool is_refused = false;
-    // Asking a backup that is down is cheap. Repeating other failures may mean comparing a tree.
+    // Retry sooner while the backup is down, because such an attempt is cheap. A retry after another failure may have
+    // to compare a whole tree.
     Backoff while_down{250, 4'000};
     Backoff while_failing{250, kMaxRetryMs};
   };
@@ -107,12 +116,15 @@ class Mirror {
     ChangeSet queued;
     TaskState copying;
     TaskState comparing;
-    ChangeSet taken;                  // by the copying task: those of its round, and its failed ones
-    ChangeSet taken_by_auxiliary;     // not empty during its round
-    Deadline auxiliary_due;           // never() unless the copying task runs, and until the auxiliary one fails
-    bool is_down = false;             // in the last round of the copying task
-    uint64_t rounds = 0;              // of the copying task
-    bool is_flush_requested = false;  // the next round of copying includes the failed paths
+    ChangeSet taken;               // the changes of the copying task's running round, and its failed changes
+    ChangeSet taken_by_auxiliary;  // the changes of the auxiliary task's running round; otherwise empty
+    // When the auxiliary task may start. It is never() while the copying task is idle, and also after the auxiliary
+    // task has failed during the current round of the copying task.
+    Deadline auxiliary_due;
+    // RoundResult::is_down of the copying task's last round
+    bool is_down = false;
+    uint64_t rounds = 0;              // the number of finished rounds of the copying task
+    bool is_flush_requested = false;  // the next round also retries the failed paths, without the usual pause
     bool has_changes_since_close = false;
     uint64_t errors = 0;
     uint64_t held_files = 0;
@@ -122,7 +134,7 @@ class Mirror {
       return copying.is_running || comparing.is_running || !taken_by_auxiliary.empty();
     }
   };
-  // Belongs to the copying task.
+  // The failed changes, and when to retry them. Only the copying task uses this, so it needs no lock.
   struct Retry {
     ChangeSet failed;
     Deadline due;
@@ -136,7 +148,7 @@ class Mirror {
   Result<BackupStore::Opened> open_stores(const Context& ctx, OnOutage on_outage);
   // Errors: as open_backup().
   Result<StoredTree> open_decrypted(const Context& ctx, OnOutage on_outage);
-  // Acquires the lease, and runs `body`. Returns its error, or else that of the first path that has failed.
+  // Acquires the lease, and runs `body`. Returns the error of `body`, or else the error of the first failed path.
   RoundResult run_round(const Context& ctx, Authority authority, const std::function<Result<void>(Round&)>& body,
                         const FileSink& on_compared = {});
   Result<StoredTree> open_for_round(const Context& ctx, Authority authority);
@@ -144,8 +156,9 @@ class Mirror {
   // Repeats compare_trees() under the lease of `round` until nothing is left to do. Returns the last result.
   Result<void> compare_until_settled(const Round& round, Reading reading);
   Result<void> repair(const Context& ctx, Authority authority, Reading reading, const FileSink& on_file = {});
-  // Leaves the paths that have failed in `changes`. `ended` are the records whose paths were all queued. Those
-  // that overlap `outstanding`, the changes outside this round, are kept.
+  // Applies `changes` to the backup, and leaves only the failed paths in `changes`. Then deletes the removal records in
+  // `ended`, whose mutations have returned and have queued their paths. A record is kept if it overlaps a path that
+  // this round has not finished, or a path in `outstanding`, which holds the changes that are not part of this round.
   Result<void> apply_changes(Round& round, ChangeSet& changes, const Removals& ended, const ChangeSet& outstanding);
   Deadline copy_changes();
   Deadline copy_unrelated_changes();
@@ -156,10 +169,11 @@ class Mirror {
   void record_hold(const OwnershipRecord& record);
   // Records and logs the result of a task's round. Returns the time of the retry; never() after a success.
   Deadline record_result(TaskState State::* task, const Result<void>& result, bool is_down);
-  // Returns false if there is nothing to wait for.
+  // Stops the comparisons, and asks the copying task to copy all queued changes. Returns false if no change was made
+  // since the last close(), so that there is nothing to wait for.
   bool request_flush();
   void wait_for_flush(int64_t start_ns, const std::function<void(uint64_t files)>& on_progress);
-  // Waits a little. Returns the number of rounds so far, or nullopt if nothing is left to wait for.
+  // Waits for up to kFlushPollMs. Returns State::rounds, or nullopt if nothing is left to wait for.
   std::optional<uint64_t> poll_flush();
   bool is_short_command() const { return !compare_ms_; }
   void log(LogLevel level, std::string_view action, std::string_view message) const;
@@ -172,13 +186,14 @@ class Mirror {
   MirrorCounters counters_;
   RemovalLog removals_{*primary_->tree().raw, backup_.options().name};
   Retry retry_;
-  // Belongs to the comparing task. Until then, it only polls a backup that waits for an operator.
+  // Set while the backup needs an operator, because it has a hold or refuses this primary. Until this time, the
+  // comparing task only polls whether the problem has ended, instead of comparing. Only that task uses this field.
   std::optional<Deadline> polls_until_;
-  std::atomic<uint64_t> compared_paths_{0};  // in the last complete comparison
+  std::atomic<uint64_t> compared_paths_{0};  // the number of paths in the last complete comparison
   std::atomic<Restoring> restoring_{Restoring::no};
   std::atomic<bool> has_begun_backup_{false};  // this process was the first to write to the storage
   std::atomic<bool> is_exposed_{false};        // check_privacy() has failed, and the log says so
-  std::atomic<bool> is_inherited_{false};      // in a child of fork(), before its first change
+  std::atomic<bool> is_inherited_{false};      // true in a child of fork(), until its first change
   mutable Mutex mutex_;
   CondVar round_ended_;
   State state_ RAGFS_GUARDED_BY(mutex_);

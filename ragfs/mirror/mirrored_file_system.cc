@@ -98,13 +98,16 @@ class MirroredFileSystem final : public FileSystemWrapper {
   R report(R result, PathView path, ChangeCause cause = ChangeCause::unknown) const {
     if (result.has_value()) {
       enqueue(path, {.cause = cause});
-    } else if (result.error().effect != Effect::none) {  // the path of a rejected call may be unreadable
+    } else if (result.error().effect != Effect::none) {
+      // A failed call may still have changed the path. A call without any effect is not queued, because its path may be
+      // unreadable, and copying it would then keep failing.
       enqueue(path, {});
     }
     return result;
   }
 
-  // The backup has a file only under the path that contains no symlink.
+  // Resolves the symlinks in the parent of `path`, because the backup stores a file only under its path without
+  // symlinks.
   Path real_path(const Context& ctx, const Path& path) const {
     if (!traits().may_have_aliases()) return path;
     const Result<Path> parent = inner_->resolve(ctx, path.view().parent());
@@ -115,7 +118,8 @@ class MirroredFileSystem final : public FileSystemWrapper {
   std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
     removal.path = real_path(ctx, removal.path);
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
-    const Context log_ctx{.deadline = ctx.deadline, .cancellation = ctx.cancellation};  // without the locks
+    // The removal records are written without the caller's path locks, so copy only these two fields of `ctx`.
+    const Context log_ctx{.deadline = ctx.deadline, .cancellation = ctx.cancellation};
     std::vector<std::pair<RemovalLog*, std::string>> records;
     const auto cancel_records = [&] {
       for (const auto& [log, name] : records) log->cancel(log_ctx, name);

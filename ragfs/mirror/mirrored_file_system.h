@@ -1,6 +1,7 @@
 // MirroredFileSystem: tells the mirrors of a mount about its mutations.
 //
-// It queues the paths of each mutation after that has ended. A removal or rename is also recorded before it begins.
+// After each mutation has ended, it queues the changed paths in every mirror. It also adds a removal or rename to each
+// mirror's RemovalLog before that mutation begins.
 // Thread safety: that of the inner file system.
 #pragma once
 

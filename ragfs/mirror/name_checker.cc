@@ -20,7 +20,8 @@ constexpr int64_t kStaleAliasPollMs = 100;
 
 uint64_t hash_of_entry(PathView dir, std::string_view name) { return hash64(name, hash64(dir.text())); }
 
-// Whether the other spellings of `name` can differ only in ASCII case. A short name has a tilde.
+// Whether a disk can confuse `name` only with names that differ from it in ASCII case. A name with a tilde is not
+// simple, because it may be the short (8.3) name of another entry.
 bool is_simple_name(std::string_view name) {
   if (name.ends_with('.') || name.ends_with(' ')) return false;
   while (!name.empty()) {
@@ -70,7 +71,8 @@ Result<NameChecker::Lookup> NameChecker::look_up(PathView path) {
   }
   RAGFS_ASSIGN_OR_RETURN(const bool is_exact, is_listed(path));
   if (is_exact) return Lookup::exact;
-  RAGFS_RETURN_IF_ERROR(files_.stat(ctx_, path));  // it may have been removed before the listing
+  // Confirm that the entry still exists. If it was removed before the listing, it is absent and not an alias.
+  RAGFS_RETURN_IF_ERROR(files_.stat(ctx_, path));
   return Lookup::alias;
 }
 
@@ -80,7 +82,9 @@ bool NameChecker::is_missing(PathView path) const {
 }
 
 bool NameChecker::is_evidently_exact(PathView path) const {
-  if (ignores_case_) return false;  // a stale alias would pass the test below
+  // Do not use the test below on a disk that ignores case. The kernel may still have a stale alias in its cache
+  // although the other spelling is reported as missing, and that alias would pass the test.
+  if (ignores_case_) return false;
   if (!is_simple_name(path.name())) return false;
   const std::string swapped = with_swapped_case(path.name());
   return swapped == path.name() || is_missing(*Path::join(path.parent(), swapped));

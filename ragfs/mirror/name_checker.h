@@ -1,4 +1,4 @@
-// NameChecker: finds out whether a lookup reaches an entry that has another name.
+// NameChecker: detects whether looking up a name finds an entry that is stored under a different name.
 //
 // A disk may ignore case, Unicode normalization or trailing dots, and may have short names. On exFAT, stat("notes")
 // finds "Notes". Such a name is an *alias*. Only a listing shows the stored name.
@@ -20,16 +20,17 @@ class NameChecker {
   // Borrows both.
   NameChecker(const Context& ctx, FileSystem& files);
 
-  // True for a directory of the host, which may be on any disk. Otherwise, find_alias() sends no request.
+  // True for a local directory, because its disk may have any of these rules. If false, find_alias() sends no request.
   bool may_have_aliases() const { return files_.traits().may_have_aliases(); }
   // Returns the shortest prefix of `path` that is an alias. Errors: those of the storage.
   Result<std::optional<PathView>> find_alias(PathView path);
   // Returns the stored path of an alias, if the two differ only in case.
   std::optional<Path> stored_path(PathView alias) const;
-  // The kernel caches each spelling on its own, so with FUSE or SMB an alias outlives the removal of its entry.
-  // Waits a little for such aliases among `paths` to disappear.
+  // Waits for up to 1.5 s until the stale aliases among `paths` have disappeared. With FUSE or SMB, the kernel caches
+  // the lookup of each spelling separately, so an alias is still found for a while after its entry was removed.
   void wait_for_stale_aliases(std::span<const PathView> paths);
-  // Drops the remembered names. Call it before each batch, because an earlier one may have removed them.
+  // Forgets which names were found to be stored exactly. Call this before each batch, because an earlier batch may have
+  // removed those entries.
   void forget();
 
  private:
@@ -37,9 +38,10 @@ class NameChecker {
 
   Result<Lookup> look_up(PathView path);
   bool is_missing(PathView path) const;
-  // Whether a file of the mirror is found with its case swapped.
+  // Tests whether the disk ignores case, by looking up the mirror's own files with upper and lower case swapped.
   bool probe_ignores_case() const;
-  // A cheaper proof than a listing, for a path that exists.
+  // Returns true if the existing `path` is certainly not an alias. This test is cheaper than listing the directory, but
+  // a result of false proves nothing.
   bool is_evidently_exact(PathView path) const;
   Result<bool> is_listed(PathView path);
   bool is_remembered(PathView path) const;
@@ -47,9 +49,9 @@ class NameChecker {
 
   const Context& ctx_;
   FileSystem& files_;
-  const bool ignores_case_;  // if false, single directories still may
+  const bool ignores_case_;  // even if this is false, individual directories may ignore case
   mutable Mutex mutex_;
-  std::unordered_set<uint64_t> exact_ RAGFS_GUARDED_BY(mutex_);  // hashes of paths; bounded
+  std::unordered_set<uint64_t> exact_ RAGFS_GUARDED_BY(mutex_);  // hashes of paths that are not aliases; bounded
 };
 
 }  // namespace ragfs

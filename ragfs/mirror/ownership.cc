@@ -42,7 +42,8 @@ void Ownership::claim_paths(OwnershipRecord& record, std::span<const PathView> p
   const std::vector<PathView> roots(unowned.begin(), unowned.end());
   const std::vector<Result<FileInfo>> originals = trees_.source.fs().stat_many(trees_.ctx, roots);
   const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, roots);
-  // A path that fails here stays unowned. Copying it then fails, which does not hold up the others.
+  // Ignore errors here, so that one path does not hold up the others. The path stays unowned, so copying it fails
+  // later.
   for (size_t i = 0; i < roots.size(); ++i) {
     if (!originals[i]) continue;
     if (!copies[i]) {
@@ -80,7 +81,7 @@ Result<void> Ownership::claim_all() {
 Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) const {
   std::vector<Path> existing;
   for (const ComparedTree* tree : {&trees_.source, &trees_.target}) {
-    std::map<Path, std::set<std::string, std::less<>>> names;  // by directory
+    std::map<Path, std::set<std::string, std::less<>>> names;  // the listed names, by directory
     for (const Path& root : roots) names.try_emplace(Path(root.view().parent()));
     for (auto& [dir, listed] : names) {
       const auto entries = tree->fs().read_dir(trees_.ctx, dir);
@@ -107,7 +108,8 @@ Result<void> Ownership::release_unused() {
   std::vector<Path> unused = lease_.record().owned_roots();
   RAGFS_RETURN_IF_ERROR(extract_existing(unused));
   RAGFS_RETURN_IF_ERROR(set_all(unused, false));
-  // Another process may have read the record just before, and be copying a new file of the same name.
+  // Look again, and reclaim the names that exist now. Another process may have read the record just before our update,
+  // and may be copying a new file under one of these names.
   const Result<std::vector<Path>> reused = extract_existing(unused);
   return set_all(reused.value_or(unused), true);
 }

@@ -1,6 +1,7 @@
 // Ownership: the rules by which a mirror gains and gives up paths of its backup (docs/internals/mirror.md).
 //
-// A path is recorded as owned before it is first written, so a crash never leaves a copy that counts as unrelated.
+// A mirror may replace or remove only the paths that it owns. Other data in the backup is "unrelated". A path is
+// recorded as owned before it is first written, so a crash never leaves a copy that counts as unrelated.
 // Thread safety: belongs to the thread of its round.
 #pragma once
 
@@ -13,11 +14,11 @@ namespace ragfs {
 
 class Ownership {
  public:
-  // Borrows `round`, whose record the methods update.
+  // Borrows `round`. The methods update its ownership record.
   explicit Ownership(Round& round)
       : trees_(round.trees), lease_(round.lease), force_(round.authority == Authority::forcing) {}
 
-  // Reads the record, and adds those of `paths` that the primary has, unless unrelated data is in their place.
+  // Records as owned each of `paths` that exists in the primary, unless the backup has unrelated data at that path.
   // Errors: invalid_operation if the backup belongs to another primary; those of both stores.
   Result<void> claim(std::span<const PathView> paths);
   // Like claim(), for the entries of the root directory.
@@ -28,9 +29,10 @@ class Ownership {
  private:
   void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
   Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
-  // Claims `root`, which the backup already has, if the primary has all of it. A directory is otherwise shared.
+  // Claims `root`, which already exists in the backup, if the primary has everything that the backup has there.
+  // Otherwise, a directory is marked as shared, and its entries are claimed one by one.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
-  // Removes the paths that either side has from `roots`, and returns them.
+  // Moves the paths that exist in the primary or in the backup from `roots` to the result.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;
 
   const TreePair& trees_;

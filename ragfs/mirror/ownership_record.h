@@ -1,7 +1,8 @@
 // OwnershipRecord: says which primary a backup belongs to, and which of its paths the mirror may replace or remove.
 //
-// A rule marks a subtree as owned, or a directory as shared with other programs. The root is always shared. An entry of
-// a shared directory that has no rule is unrelated. docs/internals/formats.md describes the encoding.
+// The record is a list of rules. A rule marks either a subtree as owned by the mirror, or a directory as shared with
+// other programs. The root is always shared. If an entry of a shared directory has no rule, it is "unrelated", and the
+// mirror leaves it alone. docs/internals/formats.md describes the encoding.
 // Thread safety: a value type.
 #pragma once
 
@@ -18,7 +19,7 @@ namespace ragfs {
 
 enum class BackupRole : uint8_t {
   backup = 0,
-  promoting = 1,  // mirrors are refused, but their leases may not have ended yet
+  promoting = 1,  // the promotion has begun: mirrors get no new lease, but an earlier lease may still be valid
   promoted = 2,
 };
 
@@ -28,9 +29,9 @@ struct BackupHeader {
   uint64_t backup_id = 0;   // random; 0 if primary_id is 0
   uint64_t generation = 0;  // see BackupLease
   BackupRole role = BackupRole::backup;
-  int64_t held_at_ns = 0;        // when a large loss was found; 0 = no hold
-  uint64_t lost_files = 0;       // of that loss
-  int64_t taken_over_at_ns = 0;  // older copies were written by another program
+  int64_t held_at_ns = 0;        // when a large loss of files was found; 0 = no hold (see reconciler.h)
+  uint64_t lost_files = 0;       // the number of files in that loss
+  int64_t taken_over_at_ns = 0;  // when the mirror took over existing data; another program wrote the older copies
   friend bool operator==(const BackupHeader&, const BackupHeader&) = default;
 };
 
@@ -43,17 +44,18 @@ class OwnershipRecord {
   // Whether the copies of lost files and the trash are kept until an operator decides.
   bool is_held() const { return header.held_at_ns != 0; }
 
-  // Whether it owns `path` and everything below it.
+  // Whether the mirror owns `path` and everything below it.
   bool owns(PathView path) const;
   bool is_shared(PathView path) const;
   // False for unrelated data. In a backup that no mirror has claimed, all data counts as copies.
   bool is_restorable(PathView path) const { return header.primary_id == 0 || owns(path) || is_shared(path); }
-  // Returns the longest prefix of `path` that is an entry of a shared directory.
+  // Returns the longest prefix of `path` whose parent is a shared directory. The rule for that prefix, if there is one,
+  // decides whether `path` is owned.
   PathView boundary(PathView path) const;
   // The owned entries of the shared directories at and below `dir`.
   std::vector<Path> owned_roots(PathView dir = {}) const;
 
-  // These replace all rules at and below `path`. They do nothing unless it is an entry of a shared directory.
+  // Both replace all rules at and below `path`. They do nothing unless the parent of `path` is a shared directory.
   void set_owned(PathView path, bool owned);
   void set_shared(PathView path);
 
@@ -62,7 +64,8 @@ class OwnershipRecord {
   BackupHeader header;
 
  private:
-  // Returns false if `path` cannot have a rule.
+  // Erases the rules at and below `path`. Returns false if `path` cannot have a rule, because it is the root or its
+  // parent is not shared.
   bool erase_rules(PathView path);
 
   std::map<std::string, bool, std::less<>> rules_;  // by path; true = owned, false = shared

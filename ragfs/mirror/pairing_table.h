@@ -1,4 +1,5 @@
-// PairingTable: the backups that a primary has been copied to. It is stored in the primary (docs/internals/formats.md).
+// PairingTable: lists the backups that a primary has been copied to, each with its ID and generation (see
+// backup_lease.h). The table is stored in the primary (docs/internals/formats.md).
 //
 // Thread safety: a value type.
 #pragma once
@@ -18,11 +19,12 @@ class PairingTable {
   static Result<PairingTable> decode(std::string_view bytes);
   std::string encode() const;
 
-  // Whether any storage has served as the backup with this name.
+  // Whether this primary has been paired with a backup of this configured name, whichever storage that backup used.
   bool has_name(std::string_view name) const;
   // Returns 0 for an unknown backup.
   uint64_t generation(uint64_t backup_id) const;
-  // Returns the new generation. A full table forgets the backup that has been unused for the longest time.
+  // Increments the backup's generation, and returns the new value. An unknown backup is added. If the table is full,
+  // the backup that has been unused for the longest time is dropped.
   uint64_t raise_generation(uint64_t backup_id, std::string_view name);
 
  private:

@@ -53,7 +53,8 @@ Result<uint64_t> PrimaryStore::read_or_create_id(const Context& ctx) const {
     const PathView path = PathView::from_normal(kMirrorIdPath);
     const Result<WriteResult> created = files().write(ctx, path, text, 0, WriteFlag::create_new);
     if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
-    const Result<void> synced = files().sync(ctx, path);  // losing it would stop the mirror
+    // Make the ID durable. If a crash lost it, the backups would refuse this primary.
+    const Result<void> synced = files().sync(ctx, path);
     if (!synced && synced.error().code != ErrorCode::not_supported) return std::unexpected(synced.error());
     id = read_id(ctx);
   }
@@ -90,7 +91,8 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   const PathView path = PathView::from_normal(kUpstreamProtocolPath);
   const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
-  if (text && text->view() != kMigrating) {  // a missing file has the same effect
+  // Do not create a missing file, because upstream's module then copies everything anyway.
+  if (text && text->view() != kMigrating) {
     RAGFS_RETURN_IF_ERROR(files().write(ctx, path, kMigrating, 0, WriteFlag::create));
   }
   is_upstream_log_invalid_ = true;

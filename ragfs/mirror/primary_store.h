@@ -1,5 +1,5 @@
-// PrimaryStore: the storage of a mount as its mirrors see it: its files, its ID, its pairings, and the state of
-// upstream's multi-write.
+// PrimaryStore: gives the mirrors access to the mount's own storage: its files, its ID, its PairingTable, and the state
+// files of "upstream's multi-write", which is the replication in OpenViking's own module.
 //
 // It bypasses the cache, so that copying evicts nothing and can continue after the cache has closed.
 // Thread safety: all methods may be called from any thread.
@@ -21,16 +21,17 @@ namespace ragfs {
 
 class PrimaryStore {
  public:
-  // `tree` shows `backend`. A mount at /local has OpenViking's layout.
+  // `tree` must access `backend`. If `mount` is /local, the files are assumed to have OpenViking's layout, with one
+  // top-level directory for each account.
   PrimaryStore(std::shared_ptr<Backend> backend, StoredTree tree, PathView mount)
       : backend_(std::move(backend)), tree_(std::move(tree)), has_accounts_(mount.text() == "/local") {}
 
   Backend& backend() const { return *backend_; }
   const StoredTree& tree() const { return tree_; }
   FileSystem& files() const { return *tree_.plain; }
-  // The threads that all mirrors of this primary are using; see Concurrency::running.
+  // The number of threads that all mirrors of this primary are using together; see Concurrency::running.
   std::atomic<size_t>& running() const { return running_; }
-  // Makes files() show the local directory that is now at the configured path.
+  // If the primary is a local directory that was replaced, makes files() use the directory that is now at its path.
   void follow_root() const;
   // Whether `path` and everything below it are never copied.
   bool is_excluded(PathView path) const;
@@ -39,14 +40,17 @@ class PrimaryStore {
   Result<std::optional<uint64_t>> read_id(const Context& ctx) const;
   Result<uint64_t> read_or_create_id(const Context& ctx) const;
 
-  // A missing or damaged table is empty, which its backups refuse. Errors: those of the storage and of `edit`.
+  // Both treat a missing or damaged table as empty. The existing backups then refuse this primary, because it seems to
+  // have an older generation. Errors: those of the storage and of `edit`.
   Result<PairingTable> read_pairings(const Context& ctx) const;
   Result<void> update_pairings(const Context& ctx, const std::function<Result<void>(PairingTable&)>& edit) const;
 
-  // Expires the trash that a promoted backup has brought along. Errors: those of the storage.
+  // If this primary is a promoted backup, erases the expired days of the trash that it still has from that time.
+  // Errors: those of the storage.
   Result<void> expire_own_trash(const Context& ctx, int64_t retention_days) const;
 
-  // Upstream's log lacks our changes. Makes upstream copy every file at its next mount. Does nothing after a success.
+  // Makes upstream's module copy every file when it next mounts this storage, because its replication log does not
+  // contain our changes. After the first success, further calls do nothing.
   Result<void> invalidate_upstream_log(const Context& ctx);
   // Whether `path` is an account that upstream has replicated to the backup with that name.
   Result<bool> was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const;

@@ -17,8 +17,9 @@ std::string real_host_path(const std::string& path) {
   return std::filesystem::canonical(path, error);
 }
 
-// Returns S_IROTH and S_IXOTH, as far as a user whose only group is `group` may read and search `root`. The ancestors
-// that it has in common with `peer` protect both alike, and are ignored.
+// Returns the access to `root` of a user who is not its owner and whose only group is `group`: S_IROTH if the user may
+// read it, and S_IXOTH if the user may search it. Ancestors that `root` has in common with `peer` are ignored, because
+// they protect both paths equally.
 mode_t access_of(std::optional<gid_t> group, const std::string& root, const std::string& peer) {
   const auto bits_at = [&](const std::filesystem::path& path) -> mode_t {
     struct stat status{};
@@ -40,14 +41,17 @@ bool admits_more(std::optional<gid_t> group, const std::string& copy, const std:
   return (access_of(group, copy, original) & ~access_of(group, original, copy)) != 0;
 }
 
-// A mode such as 0750 or 2775 is an operator's choice. 0755 comes from the umask.
+// Whether the group may keep its permissions on `copy`. That requires a mode that an operator has evidently chosen,
+// such as 0750 or 2775. A mode such as 0755 is just the result of the default umask.
 bool may_keep_group(const struct stat& status, const std::string& copy, const std::string& original) {
   const bool excludes_others = (status.st_mode & S_IRWXO) == 0;
   if (original.empty()) return excludes_others;
   return (excludes_others || (status.st_mode & S_IWGRP) != 0) && !admits_more(status.st_gid, copy, original);
 }
 
-// True for a directory like /tmp, and if a command of root would lock out the user that runs the mirror.
+// Whether the mode of `copy` must be left alone. That is so for a sticky directory such as /tmp. It is also so if the
+// ownership record belongs to a user other than root or the owner of `copy`: that user runs the mirror, and would be
+// locked out if a command that root runs restricted the mode.
 bool is_needed_by_others(const struct stat& status, const std::string& copy) {
   if ((status.st_mode & S_ISVTX) != 0) return true;
   struct stat record{};
@@ -67,7 +71,8 @@ bool make_private(const std::string& copy, const std::string& original) {
   const mode_t mode = before & ~revoked;
   if (mode == before || is_needed_by_others(status, copy)) return false;
   (void)::chmod(copy.c_str(), mode);
-  if (S_ISREG(status.st_mode)) {  // SQLite creates later ones with the mode of the database
+  // Also restrict SQLite's existing -wal and -shm files. SQLite gives later ones the mode of the database file.
+  if (S_ISREG(status.st_mode)) {
     for (const char* suffix : {"-wal", "-shm"}) (void)::chmod((real_host_path(copy) + suffix).c_str(), mode);
   }
   return ::stat(copy.c_str(), &status) == 0 && (status.st_mode & ALLPERMS) != before;  // some disks ignore chmod()

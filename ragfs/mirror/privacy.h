@@ -1,4 +1,4 @@
-// Keeps the other users of a host out of a backup or a restored tree (docs/internals/mirror.md#privacy).
+// Prevents the other users of a host from reading a backup or a restored tree (docs/internals/mirror.md#privacy).
 //
 // The arguments are host paths of a root directory or an SQLite file. "" stands for other storage, which no user can
 // read without credentials.
@@ -14,11 +14,12 @@ namespace ragfs {
 // Whether the modes of `root` and of its ancestors let every user read it.
 bool is_public(const std::string& root);
 
-// Takes all permissions on `copy` from other users. Its group keeps them if they are deliberate, and `original` admits
-// that group. Returns whether a mode has changed. Ignores a refusal, which check_privacy() then reports.
+// Removes all permissions of other users from `copy`. The group also loses its permissions, unless the mode looks like
+// an operator's choice and the group can access `original` too. Returns whether a mode has changed. A failure of
+// chmod() is ignored here, and check_privacy() reports the remaining exposure.
 bool make_private(const std::string& copy, const std::string& original);
 
-// Changes nothing. Errors: invalid_operation, with advice, if `copy` admits users that `original` does not.
+// Changes nothing. Errors: invalid_operation, with advice, if some users can access `copy` but not `original`.
 Result<void> check_privacy(const std::string& copy, const std::string& original);
 
 }  // namespace ragfs

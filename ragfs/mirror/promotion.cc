@@ -18,16 +18,20 @@
 namespace ragfs {
 namespace {
 
-// A mirror's lease, and as long again for the requests that it has sent.
+// A promotion waits for one lease period until the mirrors' leases have expired, and for a second period so that the
+// requests that they have already sent can finish.
 constexpr int64_t kPromotionWaitMs = 2 * BackupLease::kLeaseMs;
 
 Result<bool> needs_promotion(const Context& ctx, FileSystem& raw) {
   const Result<OwnershipRecord> record = read_ownership_record(ctx, raw);
   if (record) return record->header.primary_id != 0 || record->header.role == BackupRole::promoting;
   const Error& error = record.error();
-  if (error.code == ErrorCode::invalid_data) return true;  // the advice for a damaged record is to delete it
+  // Treat a damaged record as that of a backup. Overwriting it loses nothing, because an operator would be told to
+  // delete it anyway.
+  if (error.code == ErrorCode::invalid_data) return true;
   if (error.code == ErrorCode::is_a_directory) return false;
-  // A writer may be limited to a part of a bucket. S3 then denies access to the record even if there is none.
+  // If access to the record is denied, assume that this is not a backup. The credentials may be limited to a part of
+  // the bucket, and S3 then denies access even if the record does not exist.
   if (raw.traits().access_policies && error.sys_errno == EACCES) return false;
   return std::unexpected(error);
 }
@@ -98,7 +102,7 @@ Result<void> promote(const Context& ctx, FileSystem& raw) {
   RAGFS_ASSIGN_OR_RETURN(const bool is_backup, needs_promotion(ctx, raw));
   if (!is_backup) return {};
   RAGFS_RETURN_IF_ERROR(store_role(ctx, raw, BackupRole::promoting));
-  // This wait ignores the deadline. Callers with short ones would otherwise never complete the promotion.
+  // This wait ignores the caller's deadline, because a caller with a short deadline could never complete the promotion.
   const Deadline end = Deadline::in_ms(kPromotionWaitMs);
   sleep_until(end);
   if (!end.expired()) return fail(ErrorCode::cancelled, "interrupted while a backup was promoted; try again");

@@ -1,4 +1,5 @@
-// Promotion: a backup that is mounted and written becomes a primary, and refuses its old mirror from then on.
+// Promotion: when a backup is mounted and written to, it becomes a primary, and its old mirrors may no longer change
+// it.
 //
 // Any storage may be a backup, so a mount needs this layer even if it has no backups of its own.
 // Thread safety: that of the inner file system.

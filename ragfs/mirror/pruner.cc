@@ -37,9 +37,10 @@ void Pruner::note_vanished(const CopyTask& task) {
   }
 }
 
-// If another round removes the earlier copy while our write is in flight, that write creates a new one. An object store
-// does not report this, and MinIO ignores If-Match for a missing key. The only evidence is therefore the earlier copy,
-// in a trash folder that is newer than our batch. Without that evidence, as after an error, the file counts as lost.
+// Our overwrite really creates a new copy if another round removes the earlier copy while our write is in flight. An
+// object store does not report this, and If-Match cannot prevent it, because MinIO ignores it for a missing key. The
+// only evidence is that the earlier copy is in a trash folder that is newer than our batch. If we find no such
+// evidence, for example because of an error, the file counts as lost.
 void Pruner::find_late_overwrites() {
   std::map<Path, Path> overwritten = std::exchange(overwritten_, {});
   std::erase_if(overwritten, [&](const auto& file) { return explained_.explains(file.first); });
@@ -89,7 +90,8 @@ Result<void> Pruner::classify_subtree(PathView root) {
     open_directories.emplace_back(item.path);
     return {};
   };
-  Result<void> classified;  // concerns the whole round, unlike an error of the walk
+  // An error of classify() ends the whole round, whereas an error of the walk fails only this subtree.
+  Result<void> classified;
   const auto visit = [&](const WalkItem& item) -> Result<bool> {
     classified = classify_item(item);
     return classified.has_value();
@@ -102,7 +104,8 @@ Result<void> Pruner::classify_subtree(PathView root) {
     round_.note_failure(dir, kRemoved, fail_at(ErrorCode::permission_denied, dir).error());
   };
   WalkSource listings(*trees_.copies.raw, trees_.ctx);
-  const Result<void> walked = walk(listings, root, rules, visit);  // removes only entries that it has passed
+  // The visitor may remove copies during the walk. That is safe, because it removes only entries already visited.
+  const Result<void> walked = walk(listings, root, rules, visit);
   RAGFS_RETURN_IF_ERROR(classified);
   if (!walked && !is_absence(walked.error().code)) {
     round_.note_failure(root, kRemoved, walked.error());
@@ -115,9 +118,10 @@ Result<void> Pruner::classify_subtree(PathView root) {
 Result<void> Pruner::classify(PathView path, bool is_directory) {
   ++trees_.counters.steps;
   if (!round_.record().owns(path)) return {};
-  // No call can remove an object whose key is not a path.
+  // Skip an object whose key is not a valid path. It is listed under a substitute name, and no call can remove it.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
-  // add_lost_directories() removes nothing, because this round may have made a copy after the removal that covers it.
+  // During add_lost_directories(), only count further lost copies. Do not remove an explained copy: this round may have
+  // made it for a new file, after the removal that seems to explain it.
   if (counted_ && (counted_->contains(Path(path)) || is_explained(path))) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
@@ -129,7 +133,8 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   return batch_.size() < kMaxBatchPaths ? Result<void>() : remove_batch();
 }
 
-// No operator can reach a backup in the memory of a process, so it must not wait for one.
+// Whether lost copies are removed at once, like explained ones. This applies to a backup in a process's memory too,
+// because an operator's command could never reach it to end a hold.
 bool Pruner::accepts_loss() const {
   return round_.authority == Authority::forcing || !trees_.backup.options().is_persistent;
 }
@@ -137,7 +142,8 @@ bool Pruner::accepts_loss() const {
 void Pruner::add_lost(Entry entry) {
   RAGFS_DCHECK(!accepts_loss());
   if (!entry.is_directory) ++counts_.lost_files;
-  // Directories get only half of the room, so that a loss within the limits is always listed completely.
+  // Add directories only while the list is less than half full. The list then always has room for all files of a loss
+  // that is small enough to be removed without an operator.
   const size_t room = entry.is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
   if (lost_.size() < room) lost_.push_back(std::move(entry));
 }
@@ -162,8 +168,9 @@ Result<void> Pruner::add_lost_directories() {
   return {};
 }
 
-// The order matters. A record is stored before its file is removed, and retired after the copy is. A file that is
-// absent, then has no record, and then still has a copy, was therefore not removed through RAGFS.
+// The order of the three checks matters: the original is absent, then it has no removal record, and then its copy still
+// exists. A removal through RAGFS cannot pass all three, because its record is stored before the original is removed,
+// and is deleted only after the copy is removed.
 Result<void> Pruner::recheck_lost() {
   const auto listed_files = [&] {
     return static_cast<uint64_t>(std::ranges::count(lost_, false, &Entry::is_directory));
@@ -197,10 +204,11 @@ Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
 }
 
 Result<void> Pruner::remove_lost() {
-  RAGFS_DCHECK(roots_.empty() && batch_.empty());  // the whole loss is known
+  RAGFS_DCHECK(roots_.empty() && batch_.empty());  // all added paths were classified, so the whole loss is known
   if (lost_.empty() || counts_.is_partial) return {};
-  RAGFS_RETURN_IF_ERROR(round_.lease.check());  // files are also absent from a disk that has just been unmounted
-  if (round_.record().is_held()) return {};     // by another process, since this round began
+  // Check the primary's identity again, because all files also seem lost if its disk has just been unmounted.
+  RAGFS_RETURN_IF_ERROR(round_.lease.check());
+  if (round_.record().is_held()) return {};  // another process has begun a hold during this round
   std::vector<Entry> entries = std::exchange(lost_, {});
   return remove_entries(entries);
 }
@@ -212,7 +220,8 @@ Result<void> Pruner::remove_batch() {
   return remove_entries(entries);
 }
 
-// Such a file was lost before or after the rename, unless it is being renamed or removed again right now.
+// A renamed file that is missing at its destination was lost, before or after the rename. The exception is a file that
+// is being renamed or removed again right now, so read the records and look at the destinations once more.
 Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
   if (std::ranges::none_of(entries, &Entry::is_left_by_rename)) return {};
   RemovalIndex current;
@@ -222,7 +231,7 @@ Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
     const FileTrace trace = current.trace(entry.path);
     bool is_changing = trace != explained_.trace(entry.path);
     for (const Path& destination : trace.destinations) {
-      // After an error, the next round looks at the destination again, and reports it.
+      // Treat an error like a change. The next round then looks at the destination again, and reports the error.
       const Result<std::optional<FileInfo>> original = trees_.find_original(destination);
       if (!original || (*original && !(*original)->is_dir())) is_changing = true;
     }
@@ -246,7 +255,7 @@ Result<void> Pruner::remove_entries(std::span<Entry> entries) {
     if (entry.has_returned) round_.repeat(entry.path, {.scope = ChangeScope::subtree});
     if (!entry.outcome.has_value()) round_.note_failure(entry.path, kRemoved, entry.outcome.error());
     if (entry.outcome != Pruned::removed) continue;
-    // In an object store, a directory can disappear with its last entry.
+    // Queue the parent too, because in an object store a directory can disappear with its last entry.
     if (entry.is_root) round_.enqueue(entry.path.view().parent(), {});
     if (!entry.is_directory) {
       ++counts_.removed_files;
@@ -277,13 +286,14 @@ void Pruner::remove_concurrently(std::span<Entry> entries) const {
 }
 
 Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
-  std::map<Path, std::vector<Entry*>> sources;  // by destination
+  std::map<Path, std::vector<Entry*>> sources;  // the renamed entries, by their destination
   for (Entry& entry : entries) {
     if (entry.is_directory || !explained_.explains(entry.path)) continue;
     const FileTrace trace = explained_.trace(entry.path);
     entry.is_left_by_rename = trace.needs_arrival;
     for (const Path& destination : trace.destinations) {
-      // A rename to an alias has stored the file under another spelling, which the Reconciler copies.
+      // If the destination is an alias, the primary has stored the file under another spelling, which the Reconciler
+      // copies. The file is then not lost, and neither is a file that was renamed to an excluded path.
       const bool is_alias = trees_.source_names.find_alias(destination).value_or(std::nullopt).has_value();
       if (is_alias || trees_.primary.is_excluded(destination)) {
         entry.is_left_by_rename = false;
@@ -302,7 +312,8 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
       if (is_new) checked->second = check_becomes_free(task.alias);
       if (!checked->second) task.outcome = std::unexpected(checked->second.error());
     }
-    // The old copy may itself have the name, or that of another destination, so it goes first.
+    // The entry that occupies the destination's name may be the old copy itself, or that of another renamed file. So
+    // let the old copies be removed first, and queue the destination to be copied afterwards.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     const bool is_missing = task.outcome == CopyOutcome::absent || task.outcome == CopyOutcome::vanished;
     for (Entry* const entry : sources[task.path]) {
@@ -325,7 +336,8 @@ Result<void> Pruner::check_becomes_free(PathView alias) const {
     RAGFS_ASSIGN_OR_RETURN(const Path path, Path::join(alias.parent(), holder.name));
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(path));
     if (original || !round_.record().owns(path)) continue;
-    // In an object store, a directory disappears with its last file, and has no record.
+    // Outside a hold, a directory needs no removal record. If the primary is an object store, a directory disappears
+    // with its last file, and no record is written for the directory itself.
     if (accepts_loss() || explained_.explains(path) || (holder.is_dir() && !round_.record().is_held())) return {};
   }
   return fail_name_taken(alias);
@@ -336,7 +348,8 @@ Result<void> Pruner::check_moved(PathView source, const CopyTask& destination) c
   if (destination.outcome == CopyOutcome::blocked && !round_.record().owns(destination.path)) {
     return fail_blocked(destination.path);
   }
-  // Under a new name, a file that has lost its encryption header is copied like any new plaintext.
+  // Keep the old copy if the renamed file has lost its encryption header. The Copier cannot detect this damage, because
+  // the new name has no earlier copy, so it has copied the file like any new unencrypted file.
   const AttributeTable& attributes = round_.attributes;
   if (*destination.outcome != CopyOutcome::file || !attributes.get(destination.path).is_plaintext) return {};
   if (attributes.get(source).is_plaintext) return {};
@@ -357,15 +370,17 @@ Result<Pruner::Pruned> Pruner::remove(Entry& entry) const {
   const Trash& trash = round_.trash;
   const Result<void> removed = entry.is_directory ? trash.remove_directory(entry.path) : trash.remove_file(entry.path);
   ++trees_.counters.steps;
-  // Another process may have copied a new file of this name just before.
+  // Look at the primary again, so that the path is copied again if it exists now. Another process may have copied a new
+  // file of this name just before, and we may have removed that copy.
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(entry.path));
   entry.has_returned = removed && after.has_value();
   if (removed) return Pruned::removed;
-  if (removed.error().code == ErrorCode::directory_not_empty) return Pruned::kept;  // it has lost files, or new ones
+  // A directory that still holds copies of lost or new files stays, and this is no error.
+  if (removed.error().code == ErrorCode::directory_not_empty) return Pruned::kept;
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> copy, trees_.find_copy(entry.path));
   if (copy && copy->is_dir() == entry.is_directory) return std::unexpected(removed.error());
   entry.has_returned = after.has_value();
-  // Another process was first, or the directory has disappeared with its last file.
+  // The copy is already gone: another process has removed it, or the directory has disappeared with its last file.
   return entry.is_directory ? Pruned::removed : Pruned::kept;
 }
 

@@ -1,8 +1,11 @@
-// Pruner: moves the copies that have lost their originals to the trash.
+// Pruner: moves the copies whose originals no longer exist ("surplus" copies) to the trash.
 //
-// A copy that the RemovalLog explains is removed, but only after the backup has the file under its new name. So is a
-// *late copy*, which this round has created while its original was removed. The record of that removal may be retired
-// already. The others are *lost*. They are collected, so that the caller can decide on all of them together.
+// A surplus copy is of one of three kinds:
+// - It is *explained* if the RemovalLog has a removal or rename that covers its path. It is removed. After a rename,
+// the file is first copied to its new name.
+// - It is a *late copy* if this round created it while its original was being removed. It is removed too, although
+// another process may already have deleted the record of that removal.
+// - Otherwise its original is *lost*. Such copies are collected, so that the caller can decide on all of them together.
 // Thread safety: belongs to the thread of its round.
 #pragma once
 
@@ -22,7 +25,7 @@ namespace ragfs {
 class Pruner {
  public:
   struct Counts {
-    uint64_t surplus_files = 0;  // explained or lost
+    uint64_t surplus_files = 0;  // all files without an original, whether explained or lost
     uint64_t lost_files = 0;
     uint64_t removed_files = 0;
     int64_t newest_lost_ns = 0;  // the latest modification time of the copies that recheck_lost() has seen
@@ -36,14 +39,16 @@ class Pruner {
 
   // Adds a file or a subtree of the backup that the primary lacks. Unrelated data in it is ignored.
   Result<void> add(PathView root, FileKind kind);
-  // Call this before add() for a task with the outcome `vanished`, whose copy may be late.
+  // Call this before add() for a task with the outcome `vanished`, because the task may have made a late copy.
   void note_vanished(const CopyTask& task);
-  // Call this after the last add().
+  // Removes the explained and late copies among the added paths, and collects the lost ones. Call this after the last
+  // add().
   Result<void> remove_explained();
-  // Adds the lost copies in the missing directories above the lost files. The round may have seen only a few files of
-  // a large loss. Call this after remove_explained(), and only for a small loss.
+  // If the primary also lacks a directory above a lost file, counts the other lost copies in that directory too. The
+  // round may have seen only a few files of a large loss, and this reveals the real size. Call this after
+  // remove_explained(), and only while the loss seems small.
   Result<void> add_lost_directories();
-  // Looks at the lost files again, and drops those that only a concurrent change made appear lost.
+  // Checks the lost files again, and drops those from the list that only seemed lost because of a concurrent change.
   Result<void> recheck_lost();
   Result<void> remove_lost();
 
@@ -55,34 +60,36 @@ class Pruner {
     Path path;
     bool is_directory = false;
     Result<Pruned> outcome = Pruned::kept;
-    bool is_left_by_rename = false;  // it or its directory was renamed, but the primary lacks it at the destination
-    bool is_root = false;            // was passed to add()
-    bool has_returned = false;       // the primary has the path again
+    // The file or its directory was renamed, but the primary has no file at the destination.
+    bool is_left_by_rename = false;
+    bool is_root = false;       // this path was passed to add(), and is not below another added directory
+    bool has_returned = false;  // the primary has the path again
   };
 
   bool is_below_root(PathView path) const;
-  // Moves the paths of `overwritten_` to `late_` if another round had removed their earlier copies.
+  // Moves a path from `overwritten_` to `late_` if another round had removed its earlier copy before our write.
   void find_late_overwrites();
   bool is_explained(PathView path) const { return explained_.explains(path) || late_.contains(path.text()); }
-  // Passes the subtree to classify(), each directory after its entries.
+  // Calls classify() for each path of the subtree, and for a directory only after its entries.
   Result<void> classify_subtree(PathView root);
   Result<void> classify(PathView path, bool is_directory);
   bool accepts_loss() const;
   void add_lost(Entry entry);
   Result<void> remove_batch();
-  // Takes the files that a rename has left behind out of `entries`.
+  // Removes the files with `is_left_by_rename` from `entries`. Each is either counted as lost or queued again.
   Result<void> extract_lost(std::vector<Entry>& entries);
   Result<void> remove_entries(std::span<Entry> entries);
-  // Sets their outcomes: first those of the files, and then those of the directories from the deepest up.
+  // Removes the entries and sets their outcomes: first the files, and then the directories from the deepest up.
   void remove_concurrently(std::span<Entry> entries) const;
-  // Sets an error in the entries whose destination could not be copied, and `is_left_by_rename`. Appends the late
-  // copies of destinations.
+  // For each entry that was renamed, copies the file at the destination. Sets the entry's `is_left_by_rename`, and sets
+  // an error as its outcome if the destination could not be copied. If this makes a late copy of a destination, that
+  // copy is appended to `entries`, so that it is removed too.
   Result<void> copy_destinations(std::vector<Entry>& entries);
   // Errors: already_exists unless the entry that `alias` reaches is about to be removed.
   Result<void> check_becomes_free(PathView alias) const;
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<Pruned> remove(Entry& entry) const;
-  // Keeps the lost files whose presence in `tree` equals `is_present`, and all directories.
+  // Filters `lost_`: a file stays in the list only if its presence in `tree` equals `is_present`. Directories stay.
   Result<void> keep_lost_if(const ComparedTree& tree, bool is_present);
 
   Round& round_;
@@ -90,10 +97,12 @@ class Pruner {
   std::map<std::string, FileKind, std::less<>> roots_;
   RemovalIndex explained_;
   std::set<std::string, std::less<>> late_;
-  std::map<Path, Path> overwritten_;       // the other vanished paths, each with its CopyTask::found_copy_at
-  std::optional<std::set<Path>> counted_;  // during add_lost_directories(), the paths that were lost before
+  // The vanished paths that already had a copy before this round wrote them, each with its CopyTask::found_copy_at.
+  std::map<Path, Path> overwritten_;
+  // Set only during add_lost_directories(): the paths that were already counted as lost.
+  std::optional<std::set<Path>> counted_;
   std::vector<Entry> batch_;
-  std::vector<Entry> lost_;  // bounded; `counts_` includes the rest
+  std::vector<Entry> lost_;  // the list is bounded; `counts_` also counts the lost files that do not fit
   Counts counts_;
 };
 

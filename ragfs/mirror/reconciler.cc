@@ -18,7 +18,8 @@ namespace {
 // A loss between these two limits is large if it exceeds a tenth of the backup.
 constexpr uint64_t kMaxSmallLossFiles = 10;
 constexpr uint64_t kMaxAcceptedLossFiles = 1'000;
-// A hold needs an operator, so a large loss is checked again after the rounds of other processes have had time to end.
+// Only an operator can end a hold, so a large loss is checked again before a hold begins. The pause before each check
+// lets the running rounds of other processes finish, whose changes may have looked like a loss.
 constexpr int kLossRechecks = 2;
 constexpr int64_t kLossRecheckPauseMs = 250;
 constexpr int64_t kMinCheckpointPauseMs = 10'000;
@@ -27,7 +28,7 @@ constexpr int64_t kMinCheckpointPauseMs = 10'000;
 
 Result<void> Reconciler::apply(const ChangeSet& changes) {
   RAGFS_RETURN_IF_ERROR(load_attributes());
-  RemovalIndex removed;  // by any process
+  RemovalIndex removed;  // the removal records of all processes
   RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, removed));
   for (const auto& [text, change] : changes.paths()) {
     const PathView path = PathView::from_normal(text);
@@ -40,7 +41,8 @@ Result<void> Reconciler::apply(const ChangeSet& changes) {
   RAGFS_RETURN_IF_ERROR(compare_subtrees());
 
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  const bool is_comparison_next = changes.paths().contains("/");  // which sees the whole loss
+  // If a full comparison follows, leave the lost files to it, because only the comparison sees the whole loss.
+  const bool is_comparison_next = changes.paths().contains("/");
   if (!is_comparison_next && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(remove_small_loss());
   return copy_blocked();
 }
@@ -82,7 +84,8 @@ Result<void> Reconciler::apply_all(Reading reading) {
     if (round_.first_failure) round_.first_failure = marked;
   }
 
-  // Trash expires only when no loss is suspected. A full backup needs the space to complete a comparison.
+  // Expire the trash only if no large loss is suspected. Do so even if the comparison has failed because the backup is
+  // full, since the next comparison needs the freed space to succeed.
   const bool may_expire = compared || (compared.error().code == ErrorCode::full && !is_large_loss());
   if (may_expire && !round_.record().is_held()) {
     RAGFS_RETURN_IF_ERROR(round_.trash.expire());
@@ -95,7 +98,8 @@ Result<void> Reconciler::apply_all(Reading reading) {
 Result<void> Reconciler::load_attributes() {
   RAGFS_ASSIGN_OR_RETURN(const AttributeTable::Loaded loaded, round_.attributes.load());
   if (loaded == AttributeTable::Loaded::from_file || stores_modes(trees_.target.fs())) return {};
-  // The ID was created with the primary's umask, like most of its files.
+  // Use the mode of the primary's ID file as the default mode. That file was created with the primary's umask, so most
+  // other files have the same mode.
   RAGFS_ASSIGN_OR_RETURN(const FileInfo id, trees_.source.fs().stat(trees_.ctx, PathView::from_normal(kMirrorIdPath)));
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
   return round_.attributes.create(id.mode);
@@ -104,10 +108,12 @@ Result<void> Reconciler::load_attributes() {
 Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_ASSIGN_OR_RETURN(const Removals ended, round_.removals.read_ended(trees_.ctx));
   Ownership ownership(round_);
-  RAGFS_RETURN_IF_ERROR(ownership.claim_all());  // also the equal entries, so that their later changes are copied
+  // Claim all top-level entries, including those that are already equal, so that their later changes are copied.
+  RAGFS_RETURN_IF_ERROR(ownership.claim_all());
   RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  const Result<void> settled = settle_loss();  // fails if a single lost file cannot be looked up
+  // Return this error only after copy_blocked(), because one lost file that cannot be looked up is enough to cause it.
+  const Result<void> settled = settle_loss();
   RAGFS_RETURN_IF_ERROR(copy_blocked());
   RAGFS_RETURN_IF_ERROR(settled);
   round_.removals.retire(trees_.ctx, ended, round_.unfinished);
@@ -130,7 +136,7 @@ Result<void> Reconciler::compare(PathView root, Reading reading) {
   if (compared) return copy_batch();
   if (root.is_root()) return compared;
   const Change subtree{.scope = ChangeScope::subtree};
-  if (is_absence(compared.error().code)) {  // it was removed or replaced meanwhile
+  if (is_absence(compared.error().code)) {  // `root` was removed or replaced meanwhile
     round_.repeat(root, subtree);
   } else {
     round_.note_failure(root, subtree, compared.error());
@@ -175,7 +181,8 @@ Result<void> Reconciler::copy_batch() {
 }
 
 void Reconciler::checkpoint() {
-  constexpr int64_t kPausePerSave = 20;  // the file grows with the tree
+  // Pause at least 20 times as long as the last save took, because the digest file grows with the tree.
+  constexpr int64_t kPausePerSave = 20;
   if (!next_checkpoint_.expired()) return;
   const int64_t start_ns = Clock::system().monotonic_ns();
   if (round_.lease.renew()) trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
@@ -196,15 +203,17 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
       return {};
     case CopyOutcome::blocked:
       blocked_.add(task.path, task.change);
-      // After an error, the pruner's own lookups protect those copies.
+      // Do not prune the backup's directory if the primary's file only hides the originals below it. If this test
+      // fails, pruning is still safe, because the Pruner looks up each original before it removes the copy.
       if (trees_.hides_originals(task.path).value_or(false)) return {};
       break;
     case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;
     case CopyOutcome::vanished: pruner_.note_vanished(task); break;
     case CopyOutcome::absent:
-      // In an object store, a directory can disappear with its last entry.
+      // Queue the parent too, because in an object store a directory can disappear with its last entry.
       if (!task.copy) round_.enqueue(task.path.view().parent(), {});
-      if (task.has_two_kinds) round_.repeat(task.path, {.scope = ChangeScope::subtree});  // for the other kind
+      // The backup has both a file and a directory here. This round prunes only one of them, so queue the path again.
+      if (task.has_two_kinds) round_.repeat(task.path, {.scope = ChangeScope::subtree});
       break;
   }
   return task.copy ? pruner_.add(task.path, task.copy->kind) : Result<void>();
@@ -241,12 +250,12 @@ Result<void> Reconciler::retry_blocked() {
 bool Reconciler::is_large_loss() const {
   const uint64_t lost = counts().lost_files;
   if (lost > kMaxAcceptedLossFiles) return true;
-  if (lost > 0 && primary_files_ == 0) return true;  // however small the tree was
+  if (lost > 0 && primary_files_ == 0) return true;  // an empty primary is a large loss, however small the tree was
   return lost > kMaxSmallLossFiles && lost * 10 > files_on_both_sides_ + counts().surplus_files;
 }
 
 Result<void> Reconciler::settle_loss() {
-  RAGFS_DCHECK(batch_.empty());  // rule 5
+  RAGFS_DCHECK(batch_.empty());  // all copying must be done first (rule 5 in reconciler.h)
   RAGFS_DCHECK(counts().lost_files <= counts().surplus_files);
   if (round_.record().is_held()) {
     if (round_.authority < Authority::repairing) return {};
@@ -254,26 +263,31 @@ Result<void> Reconciler::settle_loss() {
     if (may_hide_loss && round_.authority != Authority::forcing) return {};
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
-    return pruner_.remove_lost();  // only directories are left if the hold has ended
+    // If the hold has ended, no file is lost any more, so this removes only directories. Otherwise it removes nothing.
+    return pruner_.remove_lost();
   }
-  // On a busy primary, concurrent removals make a few files appear lost in most comparisons. If this check fails, only
-  // the count is too high: remove_lost() looks at each file again, and reports errors per path.
+  // Recheck even a small loss, because on a busy primary concurrent removals make a few files seem lost in most
+  // comparisons. An error is ignored, since it only leaves the count too high: remove_lost() looks at each file again,
+  // and reports errors per path.
   if (counts().lost_files > 0 && !is_large_loss()) (void)pruner_.recheck_lost();
-  if (!is_large_loss()) RAGFS_RETURN_IF_ERROR(pruner_.add_lost_directories());  // lost after they were compared
+  // Also count the files whose directory was lost after the comparison had already passed them.
+  if (!is_large_loss()) RAGFS_RETURN_IF_ERROR(pruner_.add_lost_directories());
   for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
     sleep_until(Deadline::in_ms(kLossRecheckPauseMs));
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
   }
   if (is_large_loss()) return set_hold(counts().lost_files);
-  // Another program may have renamed the lost files to paths that could not be copied.
+  // Keep the lost copies if some path could not be copied. Another program may have renamed a lost file to that path,
+  // and the old copy would then be its only copy.
   return has_uncopied_paths_ ? Result<void>() : pruner_.remove_lost();
 }
 
 Result<void> Reconciler::set_hold(uint64_t lost_files) {
-  // Rules 6 and 8.
+  // Only a large loss begins a hold, and only an operator changes or ends it (rules 6 and 8 in reconciler.h).
   RAGFS_DCHECK(round_.record().is_held() ? round_.authority >= Authority::repairing : is_large_loss());
   return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
-    // The lost copies must be older than the hold, even if this host's clock is behind.
+    // Make the hold's time later than every lost copy, even if this host's clock is behind. The Copier saves a copy in
+    // the trash before a write replaces it only if the copy is older than the hold.
     if (!record.is_held()) record.header.held_at_ns = std::max(Clock::system().wall_ns(), counts().newest_lost_ns + 1);
     if (lost_files == 0) record.header.held_at_ns = 0;
     record.header.lost_files = lost_files;

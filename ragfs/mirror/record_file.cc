@@ -25,7 +25,8 @@ Result<bool> compare_and_swap_file(const Context& ctx, FileSystem& files, PathVi
   if (swapped.has_value()) return swapped;
   if (swapped.error().code == ErrorCode::would_block) return false;
   if (swapped.error().code != ErrorCode::not_supported) return swapped;
-  // Storage without compare-and-swap can have a mirror too. A lost update then causes a refusal, not a loss.
+  // The storage has no compare-and-swap, so use a plain write, which lets it have a mirror too. If this overwrites a
+  // concurrent update, the mirror may later refuse to work, but no data is lost.
   RAGFS_RETURN_IF_ERROR(files.write(ctx, path, replacement, 0, WriteFlag::create));
   return true;
 }
@@ -61,7 +62,8 @@ Result<RecordFile> RecordFile::decode(std::string_view bytes, std::string_view f
     file.texts.emplace_back(rest.substr(0, end));
     rest.remove_prefix(end + 1);
   }
-  if (file.encode(format) != bytes) return fail_damaged_record();  // checks the digits and the checksum
+  // Encoding the result again and comparing it with the input validates both the digits and the checksum.
+  if (file.encode(format) != bytes) return fail_damaged_record();
   return file;
 }
 

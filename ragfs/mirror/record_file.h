@@ -1,4 +1,4 @@
-// The small files in which a mirror keeps its state: their common framing, and their update by compare-and-swap.
+// The common format of the small files in which a mirror keeps its state, and their update by compare-and-swap.
 //
 // docs/internals/formats.md describes the encoding. The files are never encrypted.
 // Thread safety: no shared state.
@@ -16,7 +16,7 @@
 namespace ragfs {
 
 struct RecordFile {
-  static constexpr size_t kMaxBytes = size_t{64} << 20;  // of the encoding
+  static constexpr size_t kMaxBytes = size_t{64} << 20;  // the limit for the encoded file
 
   // Errors: invalid_data, also if the file has another format or version than `format`.
   static Result<RecordFile> decode(std::string_view bytes, std::string_view format);
@@ -24,10 +24,11 @@ struct RecordFile {
   std::string encode(std::string_view format) const;
 
   std::vector<uint64_t> numbers = {};
-  std::vector<std::string> texts = {};  // without NUL
+  std::vector<std::string> texts = {};  // must not contain NUL bytes
 };
 
-// The error of all decoders. Its message continues a sentence that starts with the file's name.
+// Returns the error that all decoders use. Its message ("is damaged, ...") lacks a subject, so the caller puts the
+// file's name in front of it.
 std::unexpected<Error> fail_damaged_record();
 // Errors: invalid_data unless `text` is a normalized path.
 Result<Path> decode_path(std::string_view text);
@@ -35,7 +36,8 @@ Result<Path> decode_path(std::string_view text);
 // Returns nullopt if the file does not exist. Errors: those of the storage.
 Result<std::optional<Bytes>> read_if_present(const Context& ctx, FileSystem& files, PathView path);
 
-// Receives the contents of a file, or nullopt, and returns its new contents. May run several times.
+// Receives the contents of a file, or nullopt if it is missing, and returns the new contents. It is called again if
+// another process has changed the file meanwhile.
 using FileEdit = std::function<Result<std::string>(const std::optional<Bytes>&)>;
 
 // Applies `edit` atomically and durably. Writes only if the contents change, and creates missing directories.

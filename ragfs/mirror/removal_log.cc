@@ -21,18 +21,19 @@ constexpr std::string_view kRemovalFormat = "ragfs-removal 1";
 constexpr size_t kMaxOwnRemovals = ChangeSet::kMaxPaths;
 constexpr size_t kMaxDestinations = 64;
 constexpr size_t kMaxRoutes = 4 * kMaxDestinations;
-constexpr int64_t kRemovalSkewNs = 60'000 * kNsPerMs;    // between the clocks of two hosts
+constexpr int64_t kRemovalSkewNs = 60'000 * kNsPerMs;    // the assumed maximum difference between two hosts' clocks
 constexpr int64_t kMaxRemovalNs = 3'600'000 * kNsPerMs;  // after this time, a removal is assumed to have ended
 
 using NamedRemoval = Removals::value_type;
 
-// For records of overlapping paths. The order of two series is unknown, because the clocks of the hosts differ.
+// Whether the mutation of `a` is known to have ended before that of `b` began. Their paths must overlap. Records of
+// different series are never ordered, because they may come from hosts whose clocks differ.
 bool is_known_earlier(const NamedRemoval& a, const NamedRemoval& b) {
   const auto series = [](std::string_view name) { return name.substr(name.find('-') + 1); };
   return series(a.first) == series(b.first) && a.first < b.first;
 }
 
-// A name that a file may have had, and the renames that lead there.
+// A name that a file may have had, and the sequence of renames that would have moved the file to that name.
 struct Route {
   const NamedRemoval* last() const { return renames.empty() ? nullptr : renames.back(); }
 
@@ -40,15 +41,18 @@ struct Route {
   std::vector<const NamedRemoval*> renames = {};
 };
 
-// Selects those of `records`, which cover the name of `route`, that may have moved or removed the file from there.
+// `records` are the records that cover `route.name`. Returns those that may have moved or removed the file while it had
+// that name.
 std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<const NamedRemoval*> records) {
   const NamedRemoval* const arrival = route.last();
-  // A rename happens only once, and a mutation does not concern a file that arrives after it.
+  // Drop the renames that the route has already used, because each happened only once. Also drop the mutations that
+  // ended before the file arrived at this name, because they cannot have affected it.
   std::erase_if(records, [&](const NamedRemoval* record) {
     return arrival != nullptr && (std::ranges::count(route.renames, record) > 0 || is_known_earlier(*record, *arrival));
   });
 
-  // Nor does it concern a file that has left before it, as in `mv dir/* elsewhere; rm -r dir`.
+  // Also drop the mutations that began after the file had left this name. In `mv dir/* elsewhere; rm -r dir`, the
+  // removal does not affect the moved files. `departure` is the first record that is known to have taken the file away.
   const NamedRemoval* departure = nullptr;
   for (const NamedRemoval* record : records) {
     const bool renames_file = record->second.moved_to && record->second.path == route.name;
@@ -58,7 +62,8 @@ std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<con
   }
   if (departure == nullptr) return records;
   std::erase_if(records, [&](const NamedRemoval* record) {
-    // The copy may be that of a later file with the same name, whose destination must be copied first too.
+    // At the start of a route, keep the later renames too. The copy may belong to a newer file of the same name, and
+    // the destination of that file must also be copied before the copy is removed.
     const bool may_rename_later_file = arrival == nullptr && record->second.moved_to;
     return !may_rename_later_file && is_known_earlier(*departure, *record);
   });
@@ -108,8 +113,9 @@ std::vector<const NamedRemoval*> RemovalIndex::covering(PathView path) const {
   }
 }
 
-// The records do not say which files they have moved, so every possible route is followed. A surplus name only costs
-// a stat(). Of several routes that end alike, the earliest is followed, because it has not used any later rename.
+// The record of a directory does not say which files it has moved, so every possible route is followed. A name that the
+// file never had only costs the caller a stat(). If several routes reach the same name through the same last rename,
+// only the earliest route is continued, because it has not used up any of the later renames.
 FileTrace RemovalIndex::trace(PathView file) const {
   FileTrace trace;
   std::multimap<int64_t, Route> routes;  // by the time of their latest rename
@@ -120,7 +126,8 @@ FileTrace RemovalIndex::trace(PathView file) const {
     const Route& route = earliest.mapped();
     if (!visited.emplace(route.name, route.last()).second) continue;
     if (trace.destinations.size() == kMaxDestinations || visited.size() > kMaxRoutes) {
-      trace.needs_arrival = false;  // the file may have arrived at a further name
+      // Give up, and do not count the file as lost, because it may be at a name that was not reached.
+      trace.needs_arrival = false;
       break;
     }
     const bool is_new_name = route.name.view() != file && std::ranges::count(trace.destinations, route.name) == 0;
@@ -150,11 +157,12 @@ Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
   std::string name;
   {
     const MutexLock lock(mutex_);
-    latest_ns_ = std::max(latest_ns_ + 1, Clock::system().wall_ns());  // the clock may have been set back
+    // Keep the times increasing, even if the clock was set back.
+    latest_ns_ = std::max(latest_ns_ + 1, Clock::system().wall_ns());
     const int64_t now_ns = latest_ns_;
     if (series_ == 0) series_ = random_u64();
-    // The order of overlapping mutations is unknown, so the later one gets a series of its own. So does the overflow
-    // record, which stands for mutations of any time.
+    // If this mutation overlaps the paths of a running one, their order is unknown, so this record gets a series of its
+    // own. The overflow record also gets its own series, because it stands for many mutations at different times.
     const bool is_ordered = own_.size() < kMaxOwnRemovals && !overlaps_running(removal);
     name = fmt::format("{:016x}-{:016x}", now_ns, is_ordered ? series_ : random_u64());
     if (own_.size() >= kMaxOwnRemovals) {
@@ -186,7 +194,7 @@ bool RemovalLog::overlaps_running(const Removal& removal) const {
 }
 
 Result<void> RemovalLog::store(const Context& ctx, const std::string& name, const Removal& removal) const {
-  // The hints save all but one request to an object store.
+  // With these hints, an object store skips its checks of the path and needs only one request.
   const WriteOptions options{.hints = {.is_not_directory = true, .has_parent = true}};
   const Path file = file_of(name);
   const auto write = [&] { return primary_.write(ctx, file, removal.encode(), 0, WriteFlag::create, options); };
@@ -239,9 +247,9 @@ Result<Removals> RemovalLog::read(const Context& ctx) const {
   const std::vector<PathView> paths(files.begin(), files.end());
   const std::vector<Result<Bytes>> contents = primary_.read_many(ctx, paths);
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (!contents[i] && is_absence(contents[i].error().code)) continue;  // retired meanwhile
+    if (!contents[i] && is_absence(contents[i].error().code)) continue;  // the record was deleted since the listing
     RAGFS_RETURN_IF_ERROR(contents[i]);
-    // A damaged record explains nothing, and counts as old.
+    // Replace a damaged record by an empty one. That explains no copy, and its time of 0 lets a comparison delete it.
     removals.emplace(paths[i].name(), Removal::decode(contents[i]->view()).value_or(Removal()));
   }
   return removals;
@@ -282,7 +290,8 @@ void RemovalLog::retire(const Context& ctx, const Removals& applied, ChangeSet u
   if (applied.empty()) return;
   const Result<Removals> all = read(ctx);
   if (!all) return;
-  // Until a rename is applied, the later records at its destination are needed to trace its files.
+  // While a rename is not applied, keep the later records at its destination. RemovalIndex::trace() needs them to find
+  // out where the renamed files have gone.
   const auto protect_destination = [&](const Removal& removal) {
     if (removal.moved_to) unfinished.add(*removal.moved_to, {.scope = ChangeScope::subtree});
   };

@@ -1,7 +1,8 @@
-// RemovalLog: the removals and renames through RAGFS that one backup may not have yet.
+// RemovalLog: records the removals and renames through RAGFS that may not have been applied to one backup yet.
 //
-// It tells a deliberate removal from a loss. Each one is stored as a file in the primary before it begins, so all hosts
-// know it, also after a kill. The file is deleted once the backup has the change.
+// The mirror uses the log to distinguish a deliberate removal from a loss of files. Before a removal or rename begins,
+// its record is stored as a file in the primary, so all hosts see it, even if the process is killed. The record is
+// deleted ("retired") once the backup has the change.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -30,24 +31,26 @@ struct Removal {
   int64_t began_at_ns = 0;  // since 1970-01-01 UTC
 };
 
-// By file name, which is TIME-SERIES and sorts them by time. The records of a series are from one process. If two of
-// them concern overlapping paths, the earlier mutation had succeeded before the later one began.
+// Removal records by their file name. A name has the form TIME-SERIES, so the map is sorted by time. A *series* is a
+// sequence of records from one process whose order is known: if two records of a series concern overlapping paths, the
+// earlier mutation had succeeded before the later one began.
 using Removals = std::map<std::string, Removal>;
 
 struct FileTrace {
-  std::vector<Path> destinations = {};  // the names that it may have now
-  bool needs_arrival = true;            // it was only renamed, so it is lost unless a destination exists
-  int64_t latest_ns = 0;                // the start of the last of these mutations
+  std::vector<Path> destinations = {};  // the paths to which the traced file may have been renamed
+  // True if no record removes the file. It must then exist at one of the destinations, or else it is lost.
+  bool needs_arrival = true;
+  int64_t latest_ns = 0;  // the start time of the latest mutation that may have moved or removed the file
   friend bool operator==(const FileTrace&, const FileTrace&) = default;
 };
 
-// Finds the removals of a path. A value type.
+// An index of removal records, which finds those that cover a given path. A value type.
 class RemovalIndex {
  public:
-  // Ignores a record that it has already.
+  // Adds a record, unless the index already has it.
   void add(const std::string& name, const Removal& removal) { by_path_[removal.path.text()].emplace(name, removal); }
   bool explains(PathView path) const { return !covering(path).empty(); }
-  // Follows a file through the renames of itself and of its directories.
+  // Returns where `file` may be now, by following the recorded renames of the file and of the directories above it.
   FileTrace trace(PathView file) const;
 
  private:
@@ -61,40 +64,43 @@ class RemovalLog {
   // Borrows `primary`, which is the storage below any encryption.
   RemovalLog(FileSystem& primary, std::string_view backup_name);
 
-  // Records a removal that is about to begin. Pass the result to end() or cancel(). A full disk must allow
-  // removals, so only this process knows a record that the storage refuses. Errors: network, timeout.
+  // Records a removal or rename that is about to begin, and returns the record's name for end() or cancel(). If the
+  // storage refuses the record, the call still succeeds and keeps the record only in this process, because removals
+  // must remain possible on a full disk. Errors: network, timeout.
   Result<std::string> begin(const Context& ctx, Removal removal);
-  // The mutation has returned, and its paths are queued.
+  // Call this after the mutation has returned and its paths have been queued in the mirror.
   void end(const std::string& name);
-  // Call this before end() if the mutation has failed, because it may have left files at its path.
+  // Makes the next record start a new series. Call this before end() if the mutation has failed: it may have left files
+  // at its path, so later records must not assume that it has succeeded.
   void end_series();
-  // The mutation was rejected.
+  // Deletes the record. Call this instead of end() if the mutation has failed without any effect.
   void cancel(const Context& ctx, const std::string& name);
 
   // Adds the records of all processes to `index`. Errors: those of the storage.
   Result<void> read_into(const Context& ctx, RemovalIndex& index) const;
   // Returns the records of this process whose mutations have returned. Sends no request.
   Removals own_ended() const;
-  // Returns the records of all processes whose mutations have evidently ended. Errors: those of the storage.
+  // Returns the records of all processes whose mutations can be assumed to have ended, because the path is gone or the
+  // record is over an hour old. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
-  // Deletes the records of `applied` that neither an `unfinished` path nor an outstanding rename needs. After an error,
-  // a later comparison does that.
+  // Deletes the records in `applied`. A record is kept if it overlaps a path in `unfinished`, or the destination of a
+  // rename that is not applied yet. Errors are ignored, because a later full comparison deletes the remaining records.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 
-  // The parent retires the records from before fork().
+  // Forgets the records from before fork(), because the parent process deletes them.
   void reset_in_child();
 
  private:
   struct OwnRecord {
     Removal removal;
-    size_t running = 1;  // mutations; only the overflow record has several
+    size_t running = 1;  // the number of running mutations; only the overflow record can have several
   };
 
   Path file_of(std::string_view name) const { return *Path::join(directory_, name); }
   bool overlaps_running(const Removal& removal) const RAGFS_REQUIRES(mutex_);
   Result<Removals> read(const Context& ctx) const;
   Result<void> store(const Context& ctx, const std::string& name, const Removal& removal) const;
-  // Returns false if a mutation of this process still needs the record.
+  // Removes the record from `own_`. Returns false, and keeps it, if a mutation of this process still needs it.
   bool try_forget(const std::string& name, const Removal& applied);
 
   FileSystem& primary_;
@@ -103,8 +109,10 @@ class RemovalLog {
   std::map<std::string, OwnRecord> own_ RAGFS_GUARDED_BY(mutex_);
   std::set<std::string> running_ RAGFS_GUARDED_BY(mutex_);  // the keys of `own_` whose mutations have not returned
   uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;            // 0 if the next record begins a new one
-  int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;          // the time of its latest record
-  std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);      // a full log records the subtree of the root instead
+  int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;          // the time of this process's latest record
+  // The name of the overflow record. When `own_` is full, this one record for the whole tree stands for all further
+  // mutations.
+  std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

@@ -24,7 +24,7 @@
 namespace ragfs {
 namespace {
 
-// The start of a folder's walk, which is read for several folders at once.
+// A WalkSource whose first listings can be fetched before the walk, so that several folders can be listed in parallel.
 class FolderSource final : public WalkSource {
  public:
   using WalkSource::WalkSource;
@@ -40,12 +40,13 @@ class FolderSource final : public WalkSource {
 struct RestoreTask {
   CopyFolder folder;
   RestoredPath item;
-  TreeLease lease = {};       // of a directory above it, which was empty
-  TreeLease own_lease = {};   // for the entries of this directory
-  bool is_dropped = false;    // its parent has turned out to be no directory of the primary
+  TreeLease lease = {};       // the tree lock on an ancestor that was missing or empty
+  TreeLease own_lease = {};   // the tree lock that this task has taken on its own directory
+  bool is_dropped = false;    // the task is skipped, because its parent could not be restored as a directory
   bool has_vanished = false;  // the copy was listed, but was gone when it was read
 
-  // See LockManager::check_covers().
+  // Whether the write failed because the tree lock is no longer held, which LockManager::check_covers() reports as
+  // `internal`.
   bool has_lost_lease() const { return lease && !item.action && item.action.error().code == ErrorCode::internal; }
   bool has_raced() const {
     if (item.action) return false;
@@ -57,14 +58,15 @@ struct RestoreTask {
 // Whether a read has failed because the file is no longer at its path.
 bool is_gone(const Error& error) { return is_absence(error.code) || error.code == ErrorCode::is_a_directory; }
 
-// Visits the folders in the order of their precedence. The first one that has a path decides it. The paths are restored
-// in batches: the directories from the top down, and then the files.
+// Runs one restore. It visits the CopyFolders in the order of their precedence, and takes each path from the first
+// folder that has it. The paths are restored in batches: the directories from the top down, and then the files.
 //
-// A mirror puts a copy into the trash before it removes the copy, or in the same step. A copy that the walk of the
-// backup's root misses, or cannot read any more, is therefore in a listing of the trash that begins after those reads.
+// A running mirror cannot hide a copy from the restore, because it puts the copy into the trash no later than it
+// removes the copy from its place. The trash is listed again after all reads of the backup's root, so that listing has
+// every copy that those reads have missed.
 //
 // A directory that is missing or empty gets a tree lock. The paths below it then need neither a lookup nor a lock of
-// their own. They are still created exclusively, because the lock does not bind other programs.
+// their own. Files are still created exclusively, because other programs ignore the lock.
 class Restorer {
  public:
   Restorer(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
@@ -81,13 +83,16 @@ class Restorer {
 
   Result<void> run() {
     RAGFS_RETURN_IF_ERROR(folders_.open());
-    // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones. If the
-    // trash has the present contents, they are the result of this very command.
+    // A user who overwrites a single file wants other contents than it has now, but the mirror may already have copied
+    // the bad contents. So skip the copies that equal the file, and use an older one. Do not do this if the file equals
+    // a copy in the trash: we assume that an earlier run of the same command has already restored it.
     wants_older_ = options_.overwrite && !options_.trash_since && !root_.is_root() && !is_restored_from_trash();
     const bool has_folders = trees_.backup || !folders_.initial_trash().empty();
     if (root_.is_root() && has_folders && is_empty(root_)) add_lease(root_, try_lock(root_));
     const Result<void> restored = restore_all_folders();
-    release_leases();  // a read-only directory would keep its lock file
+    // Release the locks before the final modes are set, because a lock file cannot be removed from a read-only
+    // directory.
+    release_leases();
     RAGFS_RETURN_IF_ERROR(restored);
     for (const auto& [path, item] : vanished_) report_(item);
     for (const auto& [dir, mode] : std::views::reverse(final_modes_)) {
@@ -106,7 +111,8 @@ class Restorer {
     RAGFS_RETURN_IF_ERROR(restore_in_order(folders_.current()));
     if (!options_.uses_trash) return {};
     RAGFS_RETURN_IF_ERROR(restore_from_present_trash());
-    // A retry moves a copy once more, from the folder of its first attempt to a new one.
+    // Read the trash once more if a mirror has pending retries. A successful retry moves a copy from the trash folder
+    // of its first attempt to a new folder, so the previous pass may have missed that copy.
     return folders_.has_retries() ? restore_from_present_trash() : Result<void>();
   }
 
@@ -115,7 +121,7 @@ class Restorer {
     return restore_in_order(folders);
   }
 
-  // Returns only after it has read all copies that it has chosen.
+  // Restores from `folders`, and finishes the last batch, so that all chosen copies have been read when it returns.
   Result<void> restore_in_order(std::span<const CopyFolder> folders) {
     Result<void> restored;
     for (size_t first = 0; first < folders.size() && restored; first += concurrency_.max_steps) {
@@ -131,7 +137,8 @@ class Restorer {
     for (const CopyFolder& folder : folders) sources.emplace_back(*folder.store->tree.plain, ctx_);
     run_in_parallel(ctx_, concurrency_, folders.size(), [&](size_t i) {
       roots[i] = folders_.stat(folders[i], root_);
-      const bool is_small = folders[i].is_trash();  // a folder of the trash has one batch of the mirror
+      // List a trash folder completely in advance. It is small, because it holds only one batch of the mirror.
+      const bool is_small = folders[i].is_trash();
       if (!is_small || !roots[i] || !roots[i]->is_dir()) return;
       const Path stored = *Path::concat(folders[i].root, root_);
       sources[i].first_listings = sources[i].prefetch_root(stored, WalkReach::all_listings, WalkExtent::unlimited);
@@ -150,11 +157,12 @@ class Restorer {
     return {};
   }
 
-  // For a copy of `root_` that has vanished since its lookup. Returns false if the restore must fail.
+  // Handles a copy of `root_` that has vanished from `folder` since its lookup. Returns false if the restore must fail.
   bool tolerate_vanished_root(const CopyFolder& folder, const FileInfo& copy) {
     if (!folders_.is_selected(folder)) return true;
     if (!folders_.may_move(folder)) return false;
-    if (root_.is_root()) return folder.is_trash();  // in an object store, a folder disappears with its last file
+    // A whole trash folder may vanish, because in an object store a directory disappears with its last file.
+    if (root_.is_root()) return folder.is_trash();
     add_vanished({Path(root_), folder.root, copy});
     return true;
   }
@@ -169,7 +177,8 @@ class Restorer {
   Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info, WalkSource& listings) {
     if (!root_.is_root()) RAGFS_RETURN_IF_ERROR(add_if_selected(folder, root_, root_info));
     Result<void> walked = root_info.is_dir() ? add_subtree(folder, listings) : Result<void>();
-    // Of two names that a disk cannot tell apart, that of the earlier folder must win.
+    // Finish the batch before the next folder if its result matters there. If the disk cannot tell two names apart, the
+    // name from the earlier folder must win. With `wants_older_`, an equal copy lets the next folder supply the file.
     const bool affects_next_folder = primary_names_.may_have_aliases() || (wants_older_ && !root_info.is_dir());
     if (affects_next_folder) restore_batch();
     return walked;
@@ -189,7 +198,8 @@ class Restorer {
     });
   }
 
-  // A copy that was current at the start is restored even if the mirror has moved it into a folder that is too old.
+  // Adds a copy if the options select its folder. A copy that a mirror has moved during the restore is added even from
+  // a trash folder that is older than `trash_since`, because it was a current copy when the restore began.
   Result<void> add_if_selected(const CopyFolder& folder, PathView path, const FileInfo& copy) {
     const bool is_in_selected_folder = folders_.is_selected(folder);
     if (!is_in_selected_folder && !folders_.has_arrived(folder, path) && !vanished_.contains(Path(path))) return {};
@@ -224,7 +234,8 @@ class Restorer {
     if (vanished != vanished_.end() && vanished->second.copy.kind == copy.kind) vanished_.erase(vanished);
     if (!has_parent(path)) return;
     if (const std::optional<Decided> earlier = decided(path)) {
-      // A file has replaced a directory during the restore, or a directory a file. Only one of them can be restored.
+      // An earlier folder has supplied this path. If a file replaced a directory during the restore, or the reverse,
+      // only one of the two can be restored, so report the other one as `kept`.
       const bool is_other_kind = *earlier == (copy.is_dir() ? Decided::file : Decided::directory);
       if (is_other_kind && folders_.has_arrived(folder, path)) report_as(RestoreAction::kept, std::move(item));
       return;
@@ -261,7 +272,7 @@ class Restorer {
     }
     run_tasks(files);
     for (RestoreTask& task : tasks) task.lease.reset();
-    // A single lock is usually that of the whole restore, which the later folders need too.
+    // Keep a single lock, because it usually covers the whole restore, and the later folders need it too.
     if (leases_.size() > 1) release_leases(/*keeps=*/tasks.back().item.path);
     for (const RestoreTask& task : tasks) {
       const RestoredPath& item = task.item;
@@ -288,7 +299,8 @@ class Restorer {
     run_in_parallel(ctx_, concurrency_, tasks.size(), [&](size_t i) {
       if (!tasks[i]->is_dropped) run(*tasks[i], tasks[i]->lease ? Lookup::skipped : Lookup::needed);
     });
-    // The conflict may have been with the lock of a killed restore, which has expired by now.
+    // Retry the tasks that met an existing entry or a lock conflict, or lost their tree lock. A conflict may have been
+    // with the lock of a killed restore, and that lock may have expired by now.
     std::erase_if(tasks, [](const RestoreTask* task) { return !task->has_raced() && !task->has_lost_lease(); });
     for (RestoreTask* const task : tasks) {
       if (!task->has_lost_lease()) continue;
@@ -328,7 +340,8 @@ class Restorer {
     if (options_.dry_run) return std::make_shared<const std::string>();
     const Result<Path> target = Path::concat(trees_.mount, dir);
     TreeLease lease = target ? trees_.try_lock_tree(*target) : nullptr;
-    return lease && is_empty(dir) ? lease : nullptr;  // a writer may have come first
+    // Check for entries after locking, because another writer may have created one before we got the lock.
+    return lease && is_empty(dir) ? lease : nullptr;
   }
 
   void add_lease(PathView dir, TreeLease lease) {
@@ -342,7 +355,7 @@ class Restorer {
     return nullptr;
   }
 
-  // Releases the leases, except for the one that covers the path `keeps`.
+  // Releases the tree locks, except for the lock that covers the path `keeps`.
   void release_leases(std::optional<PathView> keeps = {}) {
     std::vector<TreeLease> released;
     std::erase_if(leases_, [&](const auto& held) {
@@ -354,7 +367,7 @@ class Restorer {
     run_in_parallel({}, concurrency_, released.size(), [&](size_t i) { released[i].reset(); });
   }
 
-  // --- These run on several threads ---
+  // --- The methods below run concurrently on several threads ---
 
   Context context_of(const RestoreTask& task) const {
     Context locked = ctx_;
@@ -370,8 +383,8 @@ class Restorer {
     return std::unexpected(info.error());
   }
 
-  // Whether the primary has another entry under the name of `item`. That is normal for an old name in the trash.
-  // Errors: already_exists for a current copy.
+  // Whether the name of `item` is an alias in the primary, that is, it reaches an entry with another spelling. For a
+  // copy from the trash, that is normal after a rename. For a current copy, it is the error already_exists.
   Result<bool> is_superseded(const RestoredPath& item) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, primary_names_.find_alias(item.path));
     if (!alias || !item.folder.view().is_root()) return alias.has_value();
@@ -379,7 +392,7 @@ class Restorer {
                 "the primary cannot tell this name from another one in its directory; rename that one first");
   }
 
-  // For a path that this command has created, a refusal means that the disk stores no modes.
+  // Sets the mode. For a path that this restore has created, a refusal is ignored: the disk then stores no modes.
   Result<void> set_mode(PathView target, uint32_t mode, RestoreAction action) const {
     Result<void> changed = trees_.target.chmod(ctx_, target, mode);
     if (changed || action != RestoreAction::restored) return changed;
@@ -398,7 +411,7 @@ class Restorer {
     RAGFS_ASSIGN_OR_RETURN(const bool is_old_name, is_superseded(item));
     if (is_old_name) return RestoreAction::kept;
     if (existing && !existing->is_dir()) return RestoreAction::kept;
-    const bool is_wanted = item.path.view().is_within(root_);  // and not only an ancestor
+    const bool is_wanted = item.path.view().is_within(root_);  // false for an ancestor of `root_`
     RestoreAction action = RestoreAction::restored;
     if (existing) {
       const bool changes_mode = options_.overwrite && is_wanted && !has_mode(existing->mode, item);
@@ -407,14 +420,15 @@ class Restorer {
     if (action != RestoreAction::equal && !options_.dry_run) {
       const CreationHints hints{.is_absent = true, .has_parent = true};
       if (!existing) RAGFS_RETURN_IF_ERROR(trees_.target.mkdir(ctx_, target, kDefaultDirMode, hints));
-      // The final mode follows the entries.
+      // Keep the directory writable for now. run() sets the final mode after the entries have been restored.
       if (stores_modes(*trees_.primary.raw)) RAGFS_RETURN_IF_ERROR(set_mode(target, item.copy.mode | 0700, action));
     }
     if (is_wanted && !task.lease && (!existing || is_empty(item.path))) task.own_lease = try_lock(item.path);
     return action;
   }
 
-  // In the trash, a path does not start with the account whose key it needs.
+  // Returns a context that names the account of `path`, whose key decrypts the copy. The account is normally the first
+  // component of the stored path, but that is not so in the trash.
   Context context_for(PathView path) const {
     Context as_owner = ctx_;
     as_owner.account = path.text().substr(1, path.prefix_bytes(1) - 1);
@@ -446,7 +460,8 @@ class Restorer {
     RAGFS_ASSIGN_OR_RETURN(DataSource content, ComparedTree(*store.tree.plain, digests_, "copy").open(ctx, stored));
     RAGFS_ASSIGN_OR_RETURN(const bool is_unencrypted, store.tree.lacks_encryption(ctx, stored, content.size));
     if (!is_unencrypted) return content;
-    // The mirror encrypts every copy, but a backup that it took over may have plaintext.
+    // The copy is unencrypted. The mirror encrypts every copy, so accept it only if another program may have written
+    // it: the backup has no ownership record, or was taken over and the copy is older than that or is plain text.
     const BackupHeader& header = store.record.header;
     if (header == BackupHeader() || item.copy.mtime_ns < header.taken_over_at_ns) return content;
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
@@ -510,13 +525,17 @@ class Restorer {
   CopyFolders folders_{ctx_, trees_, root_, options_, concurrency_};
   NameChecker primary_names_{ctx_, *trees_.primary.raw};
   DigestCache digests_;
-  std::unordered_map<uint64_t, Decided> decided_ = {{hash64("/"), Decided::directory}};  // by the hash of the path
-  std::map<Path, RestoredPath> vanished_;  // each is an error unless the trash has its path
-  std::set<Path> denied_folders_;          // have been reported
+  // The paths that a folder has already supplied, by the hash of the path.
+  std::unordered_map<uint64_t, Decided> decided_ = {{hash64("/"), Decided::directory}};
+  // The copies that vanished after they were listed. Each is reported as an error unless it is found in the trash.
+  std::map<Path, RestoredPath> vanished_;
+  std::set<Path> denied_folders_;  // unreadable trash folders that have already been reported
   std::vector<RestoreTask> batch_;
   BatchSize batch_size_;
-  std::map<Path, TreeLease> leases_;                    // by directory; at most one batch and one more
-  std::vector<std::pair<Path, uint32_t>> final_modes_;  // of directories that become read-only after their files
+  // The tree locks by directory: those of the current batch, and at most one from an earlier batch.
+  std::map<Path, TreeLease> leases_;
+  // The modes to set at the end, for directories whose mode would have prevented restoring their entries.
+  std::vector<std::pair<Path, uint32_t>> final_modes_;
   bool wants_older_ = false;
   bool has_found_copy_ = false;
 };

@@ -1,4 +1,5 @@
-// Round: the state that the parts of one round of a Mirror share. A round copies queued changes, or compares the trees.
+// Round: the state that the Reconciler, Copier and Pruner share during one round of a Mirror. A round is one pass of
+// work under a BackupLease: it either copies the queued changes, or compares both trees in full.
 //
 // Thread safety: that of each member. The methods belong to the round's own thread.
 #pragma once
@@ -31,20 +32,21 @@ struct Round {
     return attributes.save();
   }
 
-  // The path needs another round after a pause. This round continues with the other paths.
+  // Records that `path` has failed, so that it is retried after a pause. This round continues with the other paths.
   void note_failure(PathView path, Change change, const Error& error) {
     failed.add(path, change);
     unfinished.add(path, change);
     if (first_failure) first_failure = std::unexpected(error);
   }
-  // The path has changed meanwhile, and needs another round at once.
+  // Queues `path` for the next round without a retry pause, because it has changed during this round. The removal
+  // records that overlap the path are kept until then.
   void repeat(PathView path, Change change) {
     unfinished.add(path, change);
     enqueue(path, change);
   }
 
   const TreePair& trees;
-  BackupLease& lease;  // acquired
+  BackupLease& lease;  // already acquired
   RemovalLog& removals;
   const Authority authority;
   const ChangeSink enqueue;
@@ -52,7 +54,7 @@ struct Round {
   Trash trash{trees.ctx, *trees.copies.raw, attributes, trees.backup.options().trash_days,
               [this] { return lease.renew(); }};
   ChangeSet failed = {};
-  ChangeSet unfinished = {};  // failed or repeated
+  ChangeSet unfinished = {};  // the paths that were passed to note_failure() or repeat()
   Result<void> first_failure = {};
 };
 

@@ -1,4 +1,4 @@
-// StoredTree: the storage of a primary or a backup without a cache, both below and above its encryption.
+// StoredTree: uncached access to the storage of a primary or a backup, both to the stored bytes and to their plaintext.
 //
 // Thread safety: that of the file systems.
 #pragma once
@@ -12,7 +12,8 @@
 namespace ragfs {
 
 struct StoredTree {
-  // Whether a file that `plain` has returned with `plain_bytes` is stored unencrypted, although the tree is encrypted.
+  // Whether the file at `path` is stored unencrypted although the tree is encrypted. `plain_bytes` is the size of the
+  // contents that `plain` has returned. An encrypted file is stored with a different size.
   // Errors: those of stat().
   Result<bool> lacks_encryption(const Context& ctx, PathView path, uint64_t plain_bytes) const {
     if (!is_encrypted) return false;
@@ -25,7 +26,8 @@ struct StoredTree {
   bool is_encrypted = false;
 };
 
-// False for the remains of an encrypted file: ciphertext, zeros, or a part of the magic number.
+// Whether `content` is UTF-8 text. This is false for what typically remains of a damaged encrypted file: ciphertext,
+// zeros, or a prefix of the magic number.
 inline bool is_plain_text(std::string_view content) {
   return !std::string_view("OVE1").starts_with(content) && !content.contains('\0') && is_valid_utf8(content);
 }

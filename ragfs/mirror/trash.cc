@@ -19,13 +19,13 @@ namespace {
 
 Path trash_folder_at(int64_t unix_ns) {
   std::string time = format_rfc3339(unix_ns);
-  std::erase(time, ':');  // not every disk allows it in a name
+  std::erase(time, ':');  // not every disk allows a colon in a name
   std::erase(time, 'Z');
   std::ranges::replace(time, 'T', '/');
   return *Path::parse(fmt::format("{}/{}", kTrashPath, time));
 }
 
-// Sorted by name. Returns none if `dir` is missing.
+// Returns the subdirectories of `dir`, sorted by name. The result is empty if `dir` is missing.
 Result<std::vector<Path>> list_subdirectories(const Context& ctx, FileSystem& raw, PathView dir) {
   std::vector<Path> found;
   const Result<std::vector<FileInfo>> entries = raw.read_dir(ctx, dir);
@@ -55,7 +55,8 @@ Result<void> Trash::copy_directory(const Path& folder, PathView dir) const {
   if (raw_.exists(ctx_, kept).value_or(false)) return {};
   if (dir.is_root()) {
     RAGFS_RETURN_IF_ERROR(raw_.ensure_parent_dirs(ctx_, folder, kDefaultDirMode));
-    return ensure_directory(ctx_, raw_, folder, 0700);  // hides each file until it has its own mode
+    // The folder is private to its owner, because a file that is copied into it gets its own mode only afterwards.
+    return ensure_directory(ctx_, raw_, folder, 0700);
   }
   RAGFS_RETURN_IF_ERROR(copy_directory(folder, dir.parent()));
   RAGFS_ASSIGN_OR_RETURN(const FileInfo original, raw_.stat(ctx_, dir));
@@ -69,7 +70,7 @@ bool Trash::is_too_long(PathView path) const {
 
 Path Trash::place_of(PathView path) const {
   if (!is_too_long(path)) return Path(path);
-  // It stays in its account, whose key it needs.
+  // Keep the account's directory in the substitute path, because decrypting the file needs the key of that account.
   const std::string_view account = path.parent().text().substr(0, path.parent().prefix_bytes(1));
   return *Path::parse(fmt::format("{}/long-path-{:016x}", account, hash64(path.text())));
 }
@@ -97,7 +98,8 @@ Result<void> Trash::discard(PathView path, const std::function<Result<void>(cons
     return done;
   }
   attributes_.set_retry_folder(path, std::nullopt);
-  // The retention counts from now. After an error, the earlier folder still has the copy.
+  // After a successful retry, move the copy to the current folder, so that its retention starts now. An error is
+  // ignored, because the earlier folder then still has the copy.
   if (folder != folder_) (void)move_to_current_folder(folder, path);
   return {};
 }
@@ -111,7 +113,8 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
   if (old->size != current.size) return false;
-  // Only the store sets the times of objects. This saves two downloads at each retry.
+  // In an object store, a kept copy that is newer than the current object was made from that object, because only the
+  // store itself sets modification times. Relying on this saves two downloads at each retry.
   if (!raw_.traits().guarantees.stores_attributes && current.mtime_ns < old->mtime_ns) return true;
   DigestCache digests;
   const ComparedTree tree(raw_, digests, "backup");
@@ -128,7 +131,8 @@ Result<void> Trash::move_to_current_folder(const Path& folder, PathView path) co
 
 Result<Path> Trash::keep_copy(const Path& folder, PathView path, uint32_t mode) const {
   RAGFS_ASSIGN_OR_RETURN(Path kept, prepare(folder, path));
-  // In a bucket with versioning, even a copy to the same key takes more space.
+  // Do not copy the file again if an earlier attempt has kept it. In a bucket with versioning, each copy takes more
+  // space, even if it goes to the same key.
   if (folder != folder_ && raw_.exists(ctx_, kept).value_or(false)) return kept;
   RAGFS_RETURN_IF_ERROR(raw_.copy(ctx_, path, kept));
   if (stores_modes(raw_)) (void)raw_.chmod(ctx_, kept, mode & kCopiedModeBits);
@@ -162,15 +166,18 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
     const bool was_kept = attributes_.retry_folder(path).has_value() && raw_.exists(ctx_, kept).value_or(true);
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, info.mode));
     Result<void> written = write();
-    if (was_kept) return written;  // the write of the earlier attempt may still be applied
-    if (!written && is_intact(path, info, written.error())) (void)erase(kept);  // a full backup needs the space
+    // If an earlier attempt has kept the copy, never erase it, because that attempt's write may still be applied.
+    if (was_kept) return written;
+    // If the write has certainly changed nothing, erase the kept copy, because a full backup needs the space.
+    if (!written && is_intact(path, info, written.error())) (void)erase(kept);
     return written;
   });
 }
 
 Result<void> Trash::move_file(const Path& folder, PathView path) const {
   if (!raw_.traits().guarantees.atomic_mutations) {
-    // An object store moves a file in these two steps anyway, and the first can outlast the permission.
+    // Copy and then erase, so that the Permission is checked again between the two steps. An object store needs both
+    // steps for a move anyway, and the copy can take longer than the mirror's lease lasts.
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, kDefaultFileMode));
     return erase(path);
   }
@@ -188,13 +195,14 @@ Result<void> Trash::remove_file(PathView path) const {
 
 Result<void> Trash::remove_directory(PathView path) const {
   const Result<std::vector<FileInfo>> entries = raw_.read_dir(ctx_, path);
-  // In an object store, a directory can disappear with its last file.
+  // In an object store, a directory can disappear with its last file. Its attributes must then still be dropped.
   if (!entries && entries.error().code == ErrorCode::not_found) attributes_.set(path, {});
   RAGFS_RETURN_IF_ERROR(entries);
   if (!std::ranges::all_of(*entries, is_internal_name, &FileInfo::name)) {
     return fail_at(ErrorCode::directory_not_empty, path);
   }
-  for (const FileInfo& entry : *entries) {  // walks omit these, such as the lock files of a former primary
+  // Only internal files are left, such as the lock files of a former primary. Walks omit them, so remove them here.
+  for (const FileInfo& entry : *entries) {
     RAGFS_ASSIGN_OR_RETURN(const Path file, Path::join(path, entry.name));
     RAGFS_RETURN_IF_ERROR(remove_file(file));
   }
@@ -222,11 +230,12 @@ Result<std::vector<Path>> Trash::select_expired(std::vector<Path> days) const {
   const auto is_kept = [&](const Path& day) { return calendar.age_days(day, today) <= retention_days_; };
   if (calendar.has_date(today) && std::ranges::all_of(days, is_kept)) return std::vector<Path>();
 
-  // A host whose clock is behind adds new folders to an old day.
+  // Count the folders of each day, so that a new folder restarts the day's age. A host whose clock is behind adds new
+  // folders to an old day, and those must not expire early.
   std::vector<TrashCalendar::Day> seen;
   for (const Path& day : days) {
     const Result<std::vector<Path>> folders = list_subdirectories(ctx_, raw_, day);
-    if (!folders && folders.error().code == ErrorCode::permission_denied) continue;  // another user's
+    if (!folders && folders.error().code == ErrorCode::permission_denied) continue;  // another user's day
     RAGFS_RETURN_IF_ERROR(folders);
     seen.push_back({day, folders->size()});
   }
@@ -251,7 +260,8 @@ Result<size_t> Trash::expire() const {
     RAGFS_RETURN_IF_ERROR(may_change_());
     const Result<void> removed = raw_.remove_all(ctx_, day);
     if (!removed && !is_absence(removed.error().code)) {
-      failure = removed;  // such as the folder of another user, which must not keep the later days
+      // Continue, so that a day that cannot be erased, such as another user's, does not keep later days from expiring.
+      failure = removed;
       continue;
     }
     attributes_.erase_subtree(day);

@@ -1,8 +1,9 @@
 // Trash: the copies that a mirror has removed or replaced, like the --backup-dir of rclone.
 //
-// A copy of /a/f is kept as /.ragfs-trash/2026-01-31/235959.123456789/a/f, with its stored bytes and its mode. The
-// folder has the time in UTC at which its batch began. A step that has failed is retried in the folder of its first
-// attempt, by any process, so that retries add nothing to the trash.
+// A copy of /a/f is kept as /.ragfs-trash/2026-01-31/235959.123456789/a/f, with its stored bytes and its mode. Each
+// batch of the mirror has its own *folder*, named after the time in UTC at which the batch began. The directory of one
+// date is called a *day*. If a removal or overwrite fails, every retry in any process reuses the folder of the first
+// attempt, so that retries do not add more copies to the trash.
 // Thread safety: the const methods may be called concurrently.
 #pragma once
 
@@ -21,7 +22,8 @@ class Trash {
   // Called before each change to the storage. An error prevents the change.
   using Permission = std::function<Result<void>()>;
 
-  // Borrows the first three. `raw` is the backup below its encryption. With 0 days, nothing is kept.
+  // Borrows `ctx`, `raw` and `attributes`. `raw` accesses the backup's stored bytes, without decryption.
+  // If `retention_days` is 0, copies are erased instead of kept.
   Trash(const Context& ctx, FileSystem& raw, AttributeTable& attributes, int64_t retention_days, Permission may_change)
       : ctx_(ctx),
         raw_(raw),
@@ -31,7 +33,8 @@ class Trash {
     begin_batch();
   }
 
-  // Chooses a new folder. A batch must not discard two versions of one path.
+  // Chooses a new folder for the next batch. A folder has room for only one version of each path, so a batch must not
+  // remove or overwrite the same path twice.
   void begin_batch();
   const Path& folder() const { return folder_; }
 
@@ -40,7 +43,8 @@ class Trash {
   Result<void> remove_file(PathView path) const;
   // Errors: directory_not_empty.
   Result<void> remove_directory(PathView path) const;
-  // Keeps the file `path`, which has the state `info`, and then calls `write`. Errors: also those of `write`.
+  // Copies the file `path`, whose current attributes are `info`, to the trash, and then calls `write` to overwrite it.
+  // Errors: also those of `write`.
   Result<void> overwrite_file(PathView path, const FileInfo& info, const std::function<Result<void>()>& write) const;
   // Whether `folder`, which is one of list_trash_folders(), has a copy of `path`.
   Result<bool> has_copy(const Path& folder, PathView path) const;
@@ -48,15 +52,15 @@ class Trash {
   Result<size_t> expire() const;
 
  private:
-  // Passes `step` the folder in which to keep `path`, and remembers that folder if it fails.
+  // Calls `step` with the trash folder in which to keep `path`. If `step` fails, records that folder for the retry.
   Result<void> discard(PathView path, const std::function<Result<void>(const Path& folder)>& step) const;
   // Records today's date in the TrashCalendar, and returns those of `days` whose retention has ended.
   Result<std::vector<Path>> select_expired(std::vector<Path> days) const;
-  // False if `folder` has another version of `path`.
+  // Whether a retry may use `folder` again. It may not if `folder` already holds a different version of `path`.
   Result<bool> is_reusable(const Path& folder, PathView path) const;
   Result<void> move_to_current_folder(const Path& folder, PathView path) const;
   Result<void> move_file(const Path& folder, PathView path) const;
-  // Returns the path of the copy.
+  // Copies the file `path` into the trash folder `folder`, and returns its path there.
   Result<Path> keep_copy(const Path& folder, PathView path, uint32_t mode) const;
   Result<void> keep_directory(const Path& folder, PathView path) const;
   Result<void> erase(PathView path) const;
@@ -64,7 +68,7 @@ class Trash {
   bool is_intact(PathView path, const FileInfo& before, const Error& error) const;
 
   bool is_too_long(PathView path) const;
-  // The path that `path` gets within a folder.
+  // Returns the path that `path` gets within a trash folder: `path` itself, or a short substitute if it is too long.
   Path place_of(PathView path) const;
   // Returns the path that `path` gets in the trash, and creates the directories above it.
   Result<Path> prepare(const Path& folder, PathView path) const;
@@ -81,7 +85,8 @@ class Trash {
 // Returns the folder of each batch, oldest first. Errors: those of the storage.
 Result<std::vector<Path>> list_trash_folders(const Context& ctx, FileSystem& raw);
 
-// Trash::expire() for storage that no mirror is changing on behalf of the caller. 0 days erases all of the trash.
+// Runs Trash::expire() outside a round of a mirror, and so without a BackupLease. If `retention_days` is 0, it erases
+// all of the trash.
 Result<size_t> expire_trash(const Context& ctx, FileSystem& raw, int64_t retention_days);
 
 }  // namespace ragfs

@@ -1,7 +1,8 @@
 // TrashCalendar: measures the age of the trash without trusting any single clock.
 //
-// It is a sequence of two kinds of entries: a day of the trash, when a comparison first saw it with its present number
-// of folders; and a date, when a comparison first ran on it. The dates after a day give its age.
+// A *day* is the directory of the trash for one date. The calendar is a sequence of two kinds of entries. A day entry
+// is appended when a comparison first sees the day with its present number of folders. A date entry is appended when a
+// comparison first runs on that date. A day's age is calculated from the date entries that follow its day entry.
 // Thread safety: a value type.
 #pragma once
 
@@ -22,15 +23,16 @@ class TrashCalendar {
     size_t folders = 0;
   };
 
-  // A damaged calendar is empty, which only keeps the trash for longer.
+  // Returns an empty calendar if `bytes` is damaged. That is safe, because it only keeps the trash for longer.
   static TrashCalendar decode(std::string_view bytes);
   std::string encode() const;
 
   bool has_date(std::string_view date) const;
   // Records that the trash consists of `days` on `date`.
   void observe(std::span<const Day> days, std::string_view date);
-  // The sum of the gaps between the dates up to `today` on which `day` was seen unchanged. The two longest gaps count
-  // as one day each: they may come from a clock that was behind, and from one that is ahead.
+  // Returns the age of `day` in days. It takes the dates up to `today` on which `day` was seen unchanged, and adds up
+  // the intervals between them. The two longest intervals count as only one day each, because one may come from a clock
+  // that was behind, and the other from a clock that is ahead.
   int64_t age_days(PathView day, std::string_view today) const;
 
  private:

@@ -7,7 +7,8 @@ namespace ragfs {
 namespace {
 
 Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSystem& files, PathView path) {
-  // The nearest existing ancestor decides whether a missing path would be created through a symlink.
+  // Report a path that leads through a symlink as FileKind::other. If the path is missing, test its nearest existing
+  // ancestor, because the path would be created through any symlink there.
   for (PathView at = path; files.traits().may_have_aliases() && !at.is_root(); at = at.parent()) {
     const Result<Path> real = files.resolve(ctx, at);
     if (real && real->view() != at) return std::optional(FileInfo{.kind = FileKind::other});
@@ -16,7 +17,8 @@ Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSy
   Result<FileInfo> info = files.stat(ctx, path);
   if (info) return std::optional(*std::move(info));
   if (is_absence(info.error().code)) return std::optional<FileInfo>();
-  // A link that leaves the root or loops cannot be followed.
+  // stat() also fails for a symlink that loops or points outside the root. Look for such a link in the listings of the
+  // directories above the path, and return it instead of the error.
   for (PathView at = path; files.traits().may_have_aliases() && !at.is_root(); at = at.parent()) {
     for (FileInfo& entry : files.read_dir(ctx, at.parent()).value_or(std::vector<FileInfo>())) {
       if (entry.name == at.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
@@ -62,7 +64,8 @@ Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) 
 }
 
 Result<bool> TreePair::hides_originals(PathView dir) const {
-  constexpr int kMaxSamples = 16;  // the first originals may have been removed
+  // Try several copies, because the originals of the first ones may really have been removed.
+  constexpr int kMaxSamples = 16;
   if (!source.fs().traits().has_prefix_directories()) return false;
   int samples = 0;
   bool is_found = false;
@@ -114,7 +117,8 @@ Result<std::vector<FileInfo>> TreePair::copies_reached_by(PathView alias) const 
     std::erase_if(entries, [&](const FileInfo& entry) { return entry.name != stored->view().name(); });
     return entries;
   }
-  // The disk's rule is unknown, and FUSE gives each spelling its own inode number.
+  // The alias differs in more than case, and we do not know how the disk matches names. Identify the entry by its kind,
+  // time and contents. Inode numbers do not help, because FUSE gives each spelling its own.
   RAGFS_ASSIGN_OR_RETURN(const FileInfo reached, copies.raw->stat(ctx, alias));
   std::erase_if(entries, [&](const FileInfo& entry) {
     const Result<Path> path = Path::join(alias.parent(), entry.name);
@@ -125,13 +129,14 @@ Result<std::vector<FileInfo>> TreePair::copies_reached_by(PathView alias) const 
 }
 
 Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathView path) const {
-  // Nothing is looked up below an alias. The kernel may have a stale directory there, which makes exfat-fuse abort.
+  // Check for an alias first, so that no path below an alias is looked up. The kernel may have cached a removed
+  // directory under the alias, and a lookup in that directory makes exfat-fuse abort.
   NameChecker& names = &tree == &source ? source_names : target_names;
   const Result<std::optional<PathView>> alias = names.find_alias(path);
   if (alias && *alias) return std::optional<FileInfo>();
   RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, stat_without_symlinks(ctx, tree.fs(), path));
   if (!info || info->kind == FileKind::other) return info;
-  // A colliding name may have been created since the first check.
+  // Check for an alias again, because an entry with another spelling may have been created since the first check.
   RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> new_alias, names.find_alias(path));
   if (new_alias) info.reset();
   return info;

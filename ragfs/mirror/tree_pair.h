@@ -1,4 +1,4 @@
-// TreePair: the files of a primary and of one opened backup, and the read-only questions that the mirror asks of them.
+// TreePair: a primary and one opened backup, with the read-only lookups and comparisons that the mirror needs.
 //
 // Thread safety: all methods may be called from any thread.
 #pragma once
@@ -29,24 +29,26 @@ using FileSink = std::function<void(uint64_t bytes)>;
 
 // Borrows everything but `copies` and `on_compared`.
 struct TreePair {
-  // compare_trees() without the excluded paths.
+  // Calls compare_trees() for `root`, but skips the paths that are never copied (PrimaryStore::is_excluded()).
   Result<void> compare(PathView root, CompareOptions options, const CompareVisitor& visit) const;
   Concurrency concurrency() const;
   // Whether the backup has an owned file at or below `root`.
   Result<bool> has_copies(const OwnershipRecord& record, PathView root) const;
-  // Whether the file `dir` of the primary hides the originals of the backup's directory, as it can in an object store.
+  // `dir` is a file in the primary and a directory in the backup. Returns whether the primary still has originals below
+  // `dir`. That is possible in an object store, where a file can hide a directory of the same name from listings.
   Result<bool> hides_originals(PathView dir) const;
   // Whether the primary has every owned file of the backup, with the same contents. Compares both trees.
   Result<bool> primary_has_all_copies(const OwnershipRecord& record) const;
-  // Whether a restore would give the original its mode. `item` must exist on both sides.
+  // Whether a restore of the copy would produce the mode that the original has now. `item` must exist on both sides.
   bool has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const;
   // Like stat(), but returns nullopt for a missing path or an alias, and FileKind::other for a path with a symlink.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
-  // find() in the primary. Symlinks, special files and a path that it cannot store count as missing.
+  // Calls find() in the primary. Symlinks, special files and paths that the primary cannot store count as missing.
   Result<std::optional<FileInfo>> find_original(PathView path) const;
-  // find() in the backup. A path that it cannot store counts as missing.
+  // Calls find() in the backup. A path that the backup cannot store counts as missing.
   Result<std::optional<FileInfo>> find_copy(PathView path) const;
-  // The listed entries of the backup that `alias` may stand for. Usually one, and none for a stale alias.
+  // Returns the listed entries of the backup that a lookup of `alias` may reach (see name_checker.h). There is usually
+  // one, and none if only the kernel's cache still has the alias.
   Result<std::vector<FileInfo>> copies_reached_by(PathView alias) const;
 
   const Context& ctx;
@@ -54,7 +56,7 @@ struct TreePair {
   BackupStore& backup;
   MirrorCounters& counters;
   const StoredTree copies;
-  const FileSink on_compared = {};  // optional; receives the primary's files in each comparison
+  const FileSink on_compared = {};  // optional; receives the size of each of the primary's files in a comparison
   const ComparedTree source{primary.files(), backup.digests(), "primary"};
   const ComparedTree target{*copies.plain, backup.digests(), "backup"};
   mutable NameChecker source_names{ctx, *primary.tree().raw};

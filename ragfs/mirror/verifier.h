@@ -1,4 +1,4 @@
-// Checks that a restore from a backup would give the primary's tree back.
+// Checks that restoring from a backup would reproduce the primary's tree.
 //
 // Thread safety: no shared state.
 #pragma once
