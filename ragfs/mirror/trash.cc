@@ -108,7 +108,8 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, place_of(path)));
   const Result<FileInfo> old = raw_.stat(ctx_, kept);
   if (!old && is_absence(old.error().code)) return old.error().code == ErrorCode::not_found;
-  if (!old && old.error().code == ErrorCode::permission_denied) return false;  // another user's attempt
+  // Do not reuse a folder that another user's process has created, because we cannot access it.
+  if (!old && old.error().code == ErrorCode::permission_denied) return false;
   RAGFS_RETURN_IF_ERROR(old);
   RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
