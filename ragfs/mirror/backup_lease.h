@@ -24,9 +24,11 @@ namespace ragfs {
 // What a round is allowed to do. Background rounds have the lowest level, and an operator's commands have the higher
 // ones. No level may change a backup that was promoted to a primary. For "hold" and "lost", see reconciler.h.
 enum class Authority : uint8_t {
-  copying,      // may change the backup of the current primary, or a backup that is used for the first time
-  repairing,    // may also end a hold, if no file is lost any more
-  taking_over,  // may also make this mount the backup's new primary, if the mount has every copied file
+  copying,    // may change the backup of the current primary, or a backup that is used for the first time
+  repairing,  // may also end a hold, if no file is lost any more
+  // May also make this mount the backup's new primary. Pairs with a backup, even an unpaired one, only if the mount has
+  // every file that the backup has a copy of.
+  taking_over,
   // May also pair any primary with the backup, even if the backup's storage was replaced. Removes the copies of lost
   // files, and overwrites files that the mirror did not write.
   forcing,
@@ -53,7 +55,7 @@ class BackupLease {
   // it over. The reason is that OpenViking's own module ("upstream") may still be using such a backup. Writes only to
   // the primary.
   Result<void> forbid_claim();
-  // Like check(), but also pairs the backup with this primary if they are not paired and `authority` allows it.
+  // Like check(), but also makes this mount the backup's current primary if necessary and `authority` allows it.
   Result<void> acquire(Authority authority);
 
   // The methods below require a successful acquire().

@@ -100,10 +100,10 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   for (CopyTask& task : std::views::reverse(tasks)) {
     check_new_name(task);
     if (!task.repeat) continue;
-    // Queue the path again, because its original changed during the copy. Round::repeat() also keeps the removal
-    // records of the path, and enqueue() does not. A directory needs the records, because copies below it may still
-    // have to be removed. For a file they must not be kept: the file existed after those removals, so if it were lost
-    // later, the old records would make the loss look like a deliberate removal.
+    // Queue the path again, because its original changed during the copy. Round::repeat() also keeps the path's removal
+    // records for the next round, whereas enqueue() does not. Keep them only if the backup has a directory at the path,
+    // because they may explain copies below it. A file has existed after the recorded removals, so keeping their
+    // records would make a loss of that file look like a deliberate removal.
     if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
       round_.repeat(task.path, *task.repeat);
     } else {
@@ -362,8 +362,8 @@ Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSou
   // append.
   Result<bool> is_prefix =
       trees_.target.has_content(trees_.ctx, task.path, *task.copy, {task.copy->size, content.read});
-  // After an error, keep the old copy. Only `io` is returned, because it can mean that the original is changing, which
-  // store_file() handles.
+  // After an error, keep the old copy. Pass only an `io` error on to the caller: it can mean that the original is
+  // changing, and store_file() handles that case.
   if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;
   return is_prefix;
 }

@@ -471,7 +471,7 @@ bool Mirror::request_flush() {
 std::optional<uint64_t> Mirror::poll_flush() {
   const MutexLock lock(mutex_);
   if (!state_.is_flush_requested && !state_.copying.is_running && state_.taken_by_auxiliary.empty()) {
-    // Stop waiting if the backup is down, or if at most failed paths are left. Those are in `retry_`, not in the queue.
+    // Stop waiting if the backup is down, or if the queue is empty. Failed paths may remain, but they are in `retry_`.
     if (state_.queued.empty() || state_.is_down) return std::nullopt;
     (void)copier_.wake();
   }

@@ -86,9 +86,9 @@ class Mirror {
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Stops the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a
-  // backup fails, makes no progress for 5 s, or needs more than 60 s. A short command waits for as long as it makes
-  // progress, because no later process may run a comparison that would copy its changes. Changes that are made after
-  // close() are still copied.
+  // backup fails, makes no progress for 5 s, or needs more than 60 s. A short command keeps waiting while it makes
+  // progress, for up to eight rounds, because there may be no later process whose comparison would copy its changes.
+  // Changes that are made after close() are still copied.
   // `on_progress` receives the number of files that were copied or removed since its last call.
   static void close(std::span<const std::shared_ptr<Mirror>> mirrors,
                     const std::function<void(uint64_t files)>& on_progress = {});

@@ -82,8 +82,9 @@ bool NameChecker::is_missing(PathView path) const {
 }
 
 bool NameChecker::is_evidently_exact(PathView path) const {
-  // Do not use the test below on a disk that ignores case. The kernel may still have a stale alias in its cache
-  // although the other spelling is reported as missing, and that alias would pass the test.
+  // The test below takes a name as exact if a lookup with swapped case finds nothing. Do not use it on a disk that is
+  // known to ignore case. After "Notes" is removed there, the kernel's cache may still find the alias "notes", while
+  // "NOTES" is missing. That stale alias would pass the test.
   if (ignores_case_) return false;
   if (!is_simple_name(path.name())) return false;
   const std::string swapped = with_swapped_case(path.name());

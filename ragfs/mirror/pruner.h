@@ -1,11 +1,11 @@
 // Pruner: moves the copies whose originals no longer exist ("surplus" copies) to the trash.
 //
 // A surplus copy is of one of three kinds:
-// - It is *explained* if the RemovalLog has a removal or rename that covers its path. It is removed. After a rename,
-// the file is first copied to its new name.
-// - It is a *late copy* if this round created it while its original was being removed. It is removed too, although
-// another process may already have deleted the record of that removal.
-// - Otherwise its original is *lost*. Such copies are collected, so that the caller can decide on all of them together.
+// - A copy is *explained* if the RemovalLog has a removal or rename that covers its path. Such a copy is removed.
+//   After a rename, the file is first copied to its new name.
+// - A *late copy* is one that this round has created while its original was being removed. It is removed even
+//   without a removal record, because another process may already have deleted that record.
+// - Any other copy belongs to a *lost* file. These copies are collected, so that the caller can judge the whole loss.
 // Thread safety: belongs to the thread of its round.
 #pragma once
 

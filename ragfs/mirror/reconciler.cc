@@ -112,7 +112,8 @@ Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_RETURN_IF_ERROR(ownership.claim_all());
   RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  // Return this error only after copy_blocked(), because one lost file that cannot be looked up is enough to cause it.
+  // Run copy_blocked() even if settle_loss() fails. A single lost file that cannot be looked up causes such a failure,
+  // and must not keep other paths from being copied.
   const Result<void> settled = settle_loss();
   RAGFS_RETURN_IF_ERROR(copy_blocked());
   RAGFS_RETURN_IF_ERROR(settled);
@@ -204,7 +205,7 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
     case CopyOutcome::blocked:
       blocked_.add(task.path, task.change);
       // Do not prune the backup's directory if the primary's file only hides the originals below it. If this test
-      // fails, pruning is still safe, because the Pruner looks up each original before it removes the copy.
+      // returns an error, pruning is still safe, because the Pruner looks up each original before it removes the copy.
       if (trees_.hides_originals(task.path).value_or(false)) return {};
       break;
     case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;

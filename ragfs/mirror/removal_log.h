@@ -84,7 +84,8 @@ class RemovalLog {
   // record is over an hour old. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
   // Deletes the records in `applied`. A record is kept if it overlaps a path in `unfinished`, or the destination of a
-  // rename that is not applied yet. Errors are ignored, because a later full comparison deletes the remaining records.
+  // rename that may be earlier and is not applied yet. Errors are ignored, because a later full comparison deletes the
+  // remaining records.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 
   // Forgets the records from before fork(), because the parent process deletes them.

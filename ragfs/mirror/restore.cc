@@ -199,7 +199,7 @@ class Restorer {
   }
 
   // Adds a copy if the options select its folder. A copy that a mirror has moved during the restore is added even from
-  // a trash folder that is older than `trash_since`, because it was a current copy when the restore began.
+  // a trash folder that is older than `trash_since`, because it may have been a current copy when the restore began.
   Result<void> add_if_selected(const CopyFolder& folder, PathView path, const FileInfo& copy) {
     const bool is_in_selected_folder = folders_.is_selected(folder);
     if (!is_in_selected_folder && !folders_.has_arrived(folder, path) && !vanished_.contains(Path(path))) return {};

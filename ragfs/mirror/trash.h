@@ -85,8 +85,8 @@ class Trash {
 // Returns the folder of each batch, oldest first. Errors: those of the storage.
 Result<std::vector<Path>> list_trash_folders(const Context& ctx, FileSystem& raw);
 
-// Runs Trash::expire() outside a round of a mirror, and so without a BackupLease. If `retention_days` is 0, it erases
-// all of the trash.
+// Runs Trash::expire() on storage for which the caller holds no BackupLease. If `retention_days` is 0, it erases all of
+// the trash.
 Result<size_t> expire_trash(const Context& ctx, FileSystem& raw, int64_t retention_days);
 
 }  // namespace ragfs
