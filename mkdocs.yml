@@ -70,6 +70,7 @@ nav:
       - internals/s3-writes.md
       - internals/s3-assumptions.md
       - internals/locks.md
+      - internals/locked-write.md
       - internals/fuse.md
       - internals/mirror.md
       - internals/formats.md
