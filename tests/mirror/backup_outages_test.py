@@ -1,5 +1,6 @@
 """An operator's command waits for an outage of the backup while it reads. A change of the backup does not wait."""
 
+import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -82,3 +83,19 @@ def test_a_repair_does_not_wait_to_write(minio, link):
     with through_proxy(Prefix(minio, link), minio, refuse_uploads) as backup:
         command([filled({"acme/f.md": b"text"}), backup], "backup", "verify", "--repair", code=UNAVAILABLE)
     assert 0 < len(uploads) < 20  # a minute of retries would be over a hundred
+
+
+def test_an_outage_at_the_start_of_a_restore_does_not_leave_the_hold(minio, link):
+    """The store returns between the command's first two lookups of the backup."""
+    primary, backup, numbers = filled(FILES | {"other/f.md": b"text"}), Prefix(minio, link), itertools.count()
+    command([primary, backup], "backup", "verify", "--repair")
+    primary.delete_tree("acme")
+    assert "has lost 60" in command([primary, backup], "backup", "verify", "--repair", code=None)
+
+    def fail_at_first(request, forward):
+        return error_reply(502, "BadGateway") if next(numbers) < 6 else forward(request)
+
+    with through_proxy(backup, minio, fail_at_first) as proxied:
+        command([primary, proxied], "backup", "restore", "/", "--no-trash", code=UNAVAILABLE)
+        command([primary, proxied], "backup", "restore", "/", "--no-trash")
+    command([primary, backup], "backup", "verify")

@@ -220,12 +220,16 @@ class RestoreReport {
 
   // Reads the first of `sources`, if there is one.
   void restore(const MountStatus& mount, PathView root, const Mirrors& sources) {
+    // The source is opened first, because begin_restore() treats a backup that it cannot reach as that of another
+    // primary. Once the source's store has answered, begin_restore() waits for its outages.
+    const Result<std::optional<StoredTree>> source = open_source(sources);
     const Mirrors paused = options_.dry_run ? Mirrors() : mirrors_of_mount(instance_.mirrors(), mount);
     bool is_new_tree = !paused.empty();
     for (const auto& mirror : paused) {
       if (mirror->begin_restore(context_)) is_new_tree = false;
     }
-    const Result<void> done = restore_mount(mount, root, sources, is_new_tree);
+    const Result<void> done =
+        source ? restore_mount(mount, root, sources, *source, is_new_tree) : std::unexpected(source.error());
     progress_.clear();
     // A restore of the root also visits mounts that have never had a backup.
     const bool has_no_backup = !done && done.error().code == ErrorCode::not_found && sources.empty();
@@ -280,13 +284,19 @@ class RestoreReport {
   }
 
  private:
-  Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources, bool is_new_tree) {
+  Result<std::optional<StoredTree>> open_source(const Mirrors& sources) const {
+    if (sources.empty()) return std::nullopt;
+    return sources.front()->open_backup(context_);
+  }
+
+  Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources,
+                             const std::optional<StoredTree>& source, bool is_new_tree) {
     RestoreTrees trees{.target = instance_.fs(),
                        .mount = PathView::from_normal(mount.path),
                        .try_lock_tree = std::bind_front(try_lock_tree, std::ref(instance_.locks()))};
     RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
-    if (!sources.empty()) {
-      RAGFS_ASSIGN_OR_RETURN(trees.backup, sources.front()->open_backup(context_));
+    if (source) {
+      trees.backup = source;
       RAGFS_RETURN_IF_ERROR(check_complete(*sources.front(), *trees.backup->raw, root));
       if (is_new_tree)
         RAGFS_RETURN_IF_ERROR(restrict_tree(sources.front()->options().primary_host_path, *trees.backup));
