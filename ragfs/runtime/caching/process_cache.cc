@@ -66,7 +66,7 @@ int64_t start_timeout_ms(const Config& config) {
   return std::clamp(kRoundTrips * cache.effective_operation_timeout_ms(), kMinMs, kStartTimeoutMs);
 }
 
-CacheCoreConfig coherence_config(const CacheConfig& cache) {
+CacheCoreConfig core_config(const CacheConfig& cache) {
   CacheCoreConfig out;
   out.batch_width = 16;  // matches the parallel requests of one s3fs call
   out.name_space = cache.name_space;
@@ -232,7 +232,7 @@ bool ProcessCache::has_working_node(Deadline deadline) {
 }
 
 Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
-  CacheCoreConfig coherence = coherence_config(config.cache);
+  CacheCoreConfig coherence = core_config(config.cache);
   RAGFS_RETURN_IF_ERROR(coherence.validate());
   caches_ = wants_cache(config.cache);
   provider_ = std::make_shared<DisabledProvider>();
