@@ -13,9 +13,10 @@
 namespace ragfs {
 namespace {
 
-// If the log takes longer, reading the lock files is faster than waiting for it.
+// If a poll of the log takes longer than this, it is faster to read the lock files from the object store.
 constexpr int64_t kLockSearchPollTimeoutMs = 200;
-// An announcement delays a renewal or a handoff, which must succeed even while the log does not work.
+// The timeout of announce(). It is short because announce() delays a renewal or a handoff, and those must succeed even
+// while the log does not work.
 constexpr int64_t kLockAnnouncementTimeoutMs = 1'000;
 
 }  // namespace
@@ -66,12 +67,14 @@ std::optional<Result<Bytes>> KnownLockFiles::answer(PathView file, Stamp polled)
     return fail_at(ErrorCode::not_found, file);
   }
   if (!is_missing_directory(file.parent())) return std::nullopt;
-  // The entry is needed because the caller's own lock is about to invalidate that listing.
+  // A cached listing shows that the directory is missing. Remember the absence in the table too, because the caller is
+  // about to create its own lock file, which invalidates that listing.
   store(file, {.state = State::absent, .stamp = polled});
   return fail_at(ErrorCode::not_found, file);
 }
 
-// A listed file proves nothing, because an object store can also have keys below the name of a file.
+// Only a name that is absent from a listing proves that the directory is missing. A name that is listed as a file does
+// not, because an object store can also have keys below the name of a file.
 bool KnownLockFiles::is_missing_directory(PathView dir) const {
   const FileSystemTraits& traits = mount_.backend().traits();
   if (!traits.guarantees.listings_prove_absence || traits.is_unlistable(dir)) return false;
@@ -96,7 +99,8 @@ FlaggedResult<bool> KnownLockFiles::replace_token(FileSystem& storage, const Con
   const bool may_apply_late = flags_of(swapped).may_apply_late;
   if (!may_apply_late && !swapped.value_or(false)) return swapped;
 
-  // If the PUT has created the file again, a process that saw it absent in between would not read it any more.
+  // If the file was removed just before the PUT, the PUT may have created it again. A process that has seen it absent
+  // in between would not read it any more, so announce the file unless the log rules out such a removal.
   const bool is_removal_ruled_out = !may_apply_late && log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs)) &&
                                     mount_.cache_path(file).check_entry(ObjectKind::file, before) == Validity::valid;
   if (!is_removal_ruled_out) announce(file, may_apply_late);
@@ -126,8 +130,8 @@ FlaggedResult<bool> KnownLockFiles::compare_and_remove(const Context& ctx, PathV
   return mount_.backend().compare_and_remove(ctx, file, token);
 }
 
-// The removal has appended its own intent for the file, so check_own() would always fail. That append has also brought
-// the view up to date, so no poll is needed.
+// This uses shows_no_change() instead of check_own(), which would always fail because our own removal has an open
+// intent for the file. Appending that intent has also brought our view of the log up to date, so no poll is needed.
 bool KnownLockFiles::has_kept_token(PathView file, std::string_view token) const {
   if (!covers(file)) return false;
   const Entry entry = find(file);

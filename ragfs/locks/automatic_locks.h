@@ -7,8 +7,9 @@
 
 namespace ragfs {
 
-// Returns whether a mutation of `path` must hold its lock, or a lock set that covers it. `traits` are those of the
-// path's mount. The files of a control backend are commands, which the backend orders itself.
+// Returns whether a mutation of `path` must hold the path's lock, or a lock set that covers the path. `traits` are
+// those of the path's mount. Lock files need no lock. Neither do the files of a control backend, such as a message
+// queue: a write to such a file is a command, and the backend orders its commands itself.
 inline bool needs_automatic_lock(const Context& ctx, const FileSystemTraits& traits, PathView path) {
   return !ctx.bypass.auto_pathlock && !traits.is_control() && !is_lock_file_name(path.name());
 }

@@ -15,7 +15,8 @@ bool is_lock_path_error(const Error& error) {
   return is_absence(error.code) || error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
 }
 
-// The result of a compare-and-swap that could not be locked. A missing parent means that the file is missing.
+// Returns the result of a compare-and-swap whose path could not be locked. not_found means that the parent directory is
+// missing. The file is then missing too, so the result is false (no match) rather than an error.
 FlaggedResult<bool> unlocked_swap_result(Error error) {
   if (error.code == ErrorCode::not_found) return false;
   return std::unexpected(std::move(error));
@@ -154,7 +155,8 @@ FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView fro
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   if (locks_->file_store() != nullptr) {
-    // As in copy(), no lock file may create the parents of an item that will fail.
+    // Locking a target creates its parent directories, which must not happen for a copy that will fail. Unless every
+    // source is a file, copy the items one at a time, so that copy() checks each source first.
     std::vector<PathView> sources;
     for (const CopyItem& item : items) sources.push_back(item.from);
     const auto is_file = [](const Result<FileInfo>& source) { return source && !source->is_dir(); };
@@ -170,7 +172,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
 }
 
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  // A copy creates the parents of its target. Its lock file must not create them for a copy that will fail.
+  // Check the source before taking the lock. Creating the lock file also creates the parent directories of the target,
+  // and a copy that fails must not leave those directories behind.
   if (locks_->file_store() != nullptr) {
     RAGFS_ASSIGN_OR_RETURN(auto source, stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from));
     if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);

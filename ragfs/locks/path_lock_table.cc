@@ -119,7 +119,8 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
   if (entry.kind == PathLockKind::subtree) {
     blocker = predecessor(entry.chain.back());
   } else {
-    // Prefer the direct predecessor: it is granted last, so the waiter is rechecked less often.
+    // Prefer to watch the nearest earlier request in the list. Of the earlier requests, it is granted last, so this
+    // waiter is checked again less often.
     blocker = entry.kind == PathLockKind::exact ? predecessor(entry.at) : earlier_front(own->exact, ticket);
     if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = earlier_front(own->shared, ticket);
     if (blocker == nullptr) blocker = earlier_front(own->subtree, ticket);
@@ -234,7 +235,7 @@ class NodeTable {
 
 }  // namespace
 
-// The name under which the header declares a Group.
+// Batch only gives Group a name that the header can declare.
 struct PathLockTable::Batch : Group {};
 
 struct PathLockTable::State {

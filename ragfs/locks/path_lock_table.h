@@ -6,9 +6,9 @@
 // - shared(p) conflicts with exact(p) and subtree locks at or above p.
 // - subtree(p) conflicts with every lock at or below p, and subtree locks above p.
 //
-// Conflicting requests are granted in arrival order, so no request starves. Other requests never wait for each other. A
-// batch (the requests of one acquire()) is granted atomically, so callers that hold one batch at a time cannot
-// deadlock. Locks are not reentrant, and deadlocks are not detected.
+// Conflicting requests are granted in arrival order, so no request starves. Requests that do not conflict never wait
+// for each other. A batch (the requests of one acquire()) is granted atomically, so callers that hold one batch at a
+// time cannot deadlock. Locks are not reentrant, and deadlocks are not detected.
 //
 // Thread-safety: all methods may be called from any thread. The table's mutex is not held while the caller runs.
 // A child of fork() must abandon() an inherited table.

@@ -30,7 +30,8 @@ PathLocks::State::State(const PathLocksConfig& config, int64_t started_ns)
 
 PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
-        // The parent's state is leaked: its mutexes may be locked, its thread is gone, and its lock sets are not ours.
+        // In a child of fork(), leak the parent's state instead of destroying it: its mutexes may be locked, its thread
+        // does not exist in the child, and its lock sets belong to the parent.
         state_.store(nullptr);
         abandon(&queue_);
       }) {}
@@ -47,9 +48,10 @@ PathLocks::State& PathLocks::state() {
   if (current != nullptr) return *current;
   Result<PathLockTable::Held> drained;
   if (!config_.make_store) {
-    // Until the state is published, hold() locks only the queue. Such mutations must end before the first lock set.
-    // Locking the whole tree waits for them, and `drained` blocks new ones until this function returns. This function
-    // cannot report an error, so if acquire() fails, the state is published without waiting.
+    // Until state_ is set, hold() takes its locks only in queue_, where a lock set would not see them. Those mutations
+    // must therefore end before the first lock set is created. Locking the whole tree in queue_ waits for them, and
+    // `drained` blocks new ones until this function returns. This function cannot report an error, so if acquire()
+    // fails, state_ is set without waiting.
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }

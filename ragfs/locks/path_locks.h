@@ -3,9 +3,9 @@
 // Owns the LockManager and the LockStore of the configured provider. A child of fork() gets new ones, without the
 // parent's lock sets. The cache's per-path mutation lock is separate and is always taken as well.
 //
-// hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
-// It then locks in the LockManager. It skips this step if there is no store and manager() was never called, because no
-// lock set can exist then.
+// hold() first takes the locks in a PathLockTable, which serves conflicting mutations in arrival order and does not
+// allocate memory. It then takes them in the LockManager too, which excludes lock sets and other processes. It skips
+// the LockManager if there is no LockStore and manager() was never called, because no lock set can exist then.
 // "Provider" here is the setting pathlock.provider (`memory`, `filesystem` or `cache`), not a cache provider.
 // Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
@@ -28,7 +28,7 @@ namespace ragfs {
 struct PathLocksConfig {
   // Lifetime of a token without renewal. A token represents a lock in the LockStore, where other processes see it.
   int64_t expire_ms = 30'000;
-  // Called once per process. Empty for the provider `memory`.
+  // Creates the LockStore, and is called once per process. Empty for the provider `memory`, which has no LockStore.
   std::function<std::unique_ptr<LockStore>()> make_store;
   // Called for each new lock set.
   LockManager::LockSetObserver on_lock_set;
@@ -39,13 +39,15 @@ class PathLocks {
   explicit PathLocks(PathLocksConfig config = {});
   ~PathLocks();
 
-  // Declares that this process may resume the jobs of one that was killed before now. Its acquisitions then wait for
-  // that process's tokens (lock_timeout.h). Must precede the first lock.
+  // Declares that this process may resume the jobs of a process that was killed before this call. Acquisitions then
+  // wait beyond their timeout until the killed process's tokens expire (lock_timeout.h). Call it before the first lock
+  // is taken.
   void wait_for_orphans();
 
-  // The first call in a process waits for the Guards that bypassed the LockManager; the caller must not own one.
+  // Returns the LockManager, and creates it on first use. That first call waits until all Guards that hold() has
+  // granted without the LockManager are released. The caller must therefore not own such a Guard, or it would deadlock.
   LockManager& manager() { return state().manager; }
-  // Unlike manager(), this never waits.
+  // Whether this process has any lock set. Unlike manager(), this method never waits for Guards.
   bool has_lock_sets() const;
   // Returns nullptr unless the provider is `filesystem`.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }

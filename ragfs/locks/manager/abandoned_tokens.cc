@@ -8,10 +8,13 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kWatchDurationMs = 12'000;  // as long as an IntentLock is kept for a late request
+// How long a file is watched. This equals the time for which an IntentLock is kept after a request that may still be
+// applied.
+constexpr int64_t kWatchDurationMs = 12'000;
 constexpr int64_t kWatchIntervalMs = 500;
 
-// Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
+// The times must be equal. A token with an earlier time may be valid, because it may come from an adopter with the same
+// owner ID whose clock is behind ours.
 bool is_entry_of(const std::pair<std::string, LockToken>& entry, const std::string& file, const LockToken& token) {
   return entry.second.time_ns == token.time_ns && entry.second.owner == token.owner && entry.first == file;
 }
@@ -49,7 +52,7 @@ void AbandonedTokens::watch(const std::string& file) {
     const MutexLock lock(mutex_);
     if (watched_.size() < kMaxEntries) watched_[file] = Deadline::in_ms(kWatchDurationMs);
   }
-  (void)task_.wake_at(Deadline::in_ms(kWatchIntervalMs));  // without the task, the token expires
+  (void)task_.wake_at(Deadline::in_ms(kWatchIntervalMs));  // if this fails, the token simply expires
 }
 
 Deadline AbandonedTokens::check_watched() {

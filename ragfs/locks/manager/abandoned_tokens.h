@@ -1,10 +1,11 @@
 // AbandonedTokens: the tokens of this process that may be in a lock file although they hold no lock.
 //
-// A failed release leaves such a token, and so does a creation with an unknown outcome. In an object store, a late PUT
-// can also restore a file after its release. This process may remove these files at once, but others must wait until
-// they expire. Where a DELETE can have a condition, a background task therefore looks for them for as long as a late
-// request is expected.
-// Bounds: each table has kMaxEntries. A token without an entry expires as usual.
+// A failed release leaves such a token, and so does a creation with an unknown outcome. In an object store, a delayed
+// PUT can also create a lock file again after its release. Only this process knows that these tokens hold no lock. It
+// may remove them at once, whereas other processes must wait until they expire. If the store enforces conditional
+// DELETEs, a background task therefore looks for these tokens and removes them, for as long as a delayed request can
+// still arrive.
+// Bounds: each table has at most kMaxEntries entries. A token that does not fit expires as usual.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -24,7 +25,7 @@ namespace ragfs {
 
 class AbandonedTokens {
  public:
-  // The task calls `remove_if_abandoned` with the name of a lock file.
+  // The background task calls `remove_if_abandoned` periodically with the path of each watched lock file.
   AbandonedTokens(int64_t expire_ms, std::function<void(const std::string&)> remove_if_abandoned)
       : expire_ms_(expire_ms), remove_if_abandoned_(std::move(remove_if_abandoned)) {}
 
@@ -33,10 +34,12 @@ class AbandonedTokens {
   // Adds one token that has been removed or replaced.
   void add(const std::string& file, const LockToken& token);
   bool contains(const std::string& file, const LockToken& token) const;
-  // Ignores add_owner(), which also matches a new token of that owner if the clock was set back.
+  // Like contains(), but matches only the tokens that were passed to add(). An entry from add_owner() could also match
+  // a new, valid token of that owner if the clock was set back.
   bool contains_exactly(const std::string& file, const LockToken& token) const;
 
-  // Makes the task look at `file`, after a request for it whose outcome is in doubt.
+  // Makes the background task check `file` repeatedly for the next 12 s. Call it after a request for `file` whose
+  // outcome is unknown.
   void watch(const std::string& file);
   // Ends the task permanently, and waits for it.
   void stop() { task_.stop(); }

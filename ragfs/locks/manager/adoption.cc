@@ -37,7 +37,8 @@ Result<std::optional<LockStore::Requests>> adopt_or_wait(
   while (!gives_up(locks) && !deadline.expired() && !is_interrupted()) {
     const LockOutcome found = store.find_holder(locks);
     RAGFS_RETURN_IF_ERROR(found);
-    // This follows the search, so that it sees every token that the search has found expired or offered again.
+    // Try to adopt after find_holder(), not before it. If find_holder() has skipped a token because it had just
+    // expired, or has found a token that is offered again, this attempt then sees that token in the same state.
     adopted = store.adopt(handoff);
     if (!adopted || *adopted || !*found) return adopted;
 

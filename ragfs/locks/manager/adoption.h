@@ -1,7 +1,9 @@
-// adopt_or_wait(): adopts a handoff whose previous holder may have died without proof.
+// adopt_or_wait(): adopts a handoff, and waits if it is unknown whether the process that holds the locks is still
+// alive.
 //
-// If an adoption fails, OpenViking tries to acquire the locks without waiting, and then gives up the job. An adoption
-// therefore fails only if the locks are free, or if a running process has them.
+// If an adoption fails, OpenViking tries once to acquire the locks without waiting, and gives up the job if that fails
+// too. The token of a dead process would therefore make it lose the job. To avoid that, an adoption waits for such a
+// token, and fails only if the locks are free or a running process has them.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -13,9 +15,9 @@
 
 namespace ragfs {
 
-// Like LockStore::adopt(). While a token of an unknown process is in the way, waits until that token is renewed, is
-// removed or expires, but at most twice `expire_ms`. An interrupt ends the wait. So does `gives_up`, which is
-// called with the locks of the handoff.
+// Like LockStore::adopt(), but waits while the adoption is blocked by a token whose process is not known to be running.
+// The wait ends when that token is renewed, is removed or expires, and at the latest after twice `expire_ms`. It also
+// ends on an interrupt, or when `gives_up` returns true for the locks of the handoff.
 Result<std::optional<LockStore::Requests>> adopt_or_wait(
     LockStore& store, const LockHandoff& handoff, int64_t expire_ms,
     const std::function<bool(const LockStore::Requests&)>& gives_up);

@@ -20,7 +20,7 @@ using Update = LockFileIo::Update;
 
 namespace {
 
-constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of another process
+constexpr int kBatchRaceAttempts = 3;  // together, they outlast the rollback of a competing process
 
 }  // namespace
 
@@ -57,11 +57,11 @@ LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const st
     return std::nullopt;
   };
   LockOutcome outcome = run_until_conflict(targets.size(), threads, create_one);
-  // Two processes that create one batch in parallel may each get a part of it. So that not both fail, the one with the
-  // first file keeps trying while the other rolls back.
+  // If two processes create the same batch of files in parallel, each may get only some of the files. To keep both from
+  // failing, the process that has the first file retries, while the other process removes its files.
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
   for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
-    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // a file may be stale, or already released
+    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // removes stale lock files
     if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
   return outcome;
@@ -74,8 +74,9 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
   LockOutcome created;
   const auto is_cached = [&](const LockTarget& target) { return io_.is_cached(target.file); };
   if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
-    // Every previous holder announces its changes in the log, so the refresh need not wait for the lock. Its mark must
-    // precede the creation, because a later mark would keep the LockFileCache from answering for our own tokens.
+    // Every previous holder logs its changes, so the refresh can run in parallel with the creation of the lock files.
+    // But require_revalidation() must come first: if it ran later, it would also invalidate the LockFileCache's entries
+    // for our new tokens.
     refresh->require_revalidation();
     run_lock_steps(2, threads, [&](size_t step) {
       if (step == 0) created = create_all(targets, owner, threads, references);
@@ -133,7 +134,7 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
     file = entry;
   }
   const Exclusive exclusive(*this, *file, is_new);
-  if (file->has_ended()) return add_reference(target, owner, write_token);  // another thread has just erased it
+  if (file->has_ended()) return add_reference(target, owner, write_token);  // another thread erased it; start again
   file->begin_reference(target.tree);
   const Result<LockStatus> held = write_token(*file, is_new);
   file->end_reference(target.tree, held.value_or(LockStatus::lost));
@@ -167,13 +168,14 @@ Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
     file.on_confirmed();
     return LockStatus::held;
   }
-  // On a full disk, the removal that makes room needs a lock too. A later renewal creates the file.
+  // On a full disk, hold the lock with a kernel lock instead of a file, because even the removal that would free space
+  // needs a lock. A later renewal creates the file.
   if (created.error().code == ErrorCode::full && take_substitute(file)) return LockStatus::held;
   if (created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
   if (!target.of_lock_set) return LockStatus::lost;
 
-  // A job that was resumed after a restart finds the nested locks of its earlier run. No search removes them, because
-  // they have its own owner.
+  // A job that was resumed after a restart can find the lock files of nested locks from its earlier run. Take such a
+  // file over, because it has the job's own owner ID, and a search therefore never removes it.
   RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
   if (!found || !is_adoptable(file.name, *found, file.owner)) return LockStatus::lost;
   if (!is_left_over(file, *found)) return LockStatus::lost;
@@ -302,7 +304,7 @@ Result<FileLockStore::Restored> FileLockStore::restore(File& file, const LockTok
 
 Result<LockStatus> FileLockStore::renew_stand_ins(File& file, const Cancellation* stop) {
   if (file.has_substitute()) {
-    // Other processes ignore an expired substitute, and leave no sign of that.
+    // An expired substitute means that the lock is lost: another process may have taken it, and we could not tell.
     const bool has_expired = usable_until(file.displaced_renewal_ns(), io_.expire_ms()).expired();
     if (has_expired || !take_substitute(file)) return LockStatus::lost;
   }
@@ -316,14 +318,15 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   if (file.has_ended()) return LockStatus::lost;
   RAGFS_ASSIGN_OR_RETURN(const LockStatus stand_ins, renew_stand_ins(file, stop));
   if (stand_ins == LockStatus::lost) return lose(file);
-  if (file.is_being_removed()) {  // ~Removal() rewrites it
+  if (file.is_being_removed()) {  // ~Removal() renews the token later
     file.on_rewrite_skipped(start_ns);
     return LockStatus::held;
   }
 
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
   file.on_rewrite_begun(next);
-  // Upstream adopts a token without changing its owner, so any change to an offered token counts as an adoption.
+  // While the token is offered, treat any change to it as an adoption, because upstream adopts a token without changing
+  // its owner.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
   if (updated == Update::done) return confirm(file, Written::replaced);
@@ -341,15 +344,17 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
 
 LockStatus FileLockStore::confirm(File& file, Written written) {
   RAGFS_PAUSE_POINT("lock_files.renewed");
-  // Another process may have taken a conflicting lock during a gap, so search again. Neither of these rules it out:
+  // If our token was stale or missing for a time (a gap), another process may have taken a conflicting lock, so search
+  // again. The search is necessary even in these two cases:
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
-    // On MinIO, a renewal creates the file again if another process has just removed it as stale. A process that has
-    // seen the file absent in between would never read it again (KnownLockFiles), so the log must learn of it first.
+    // Announce the file in the invalidation log before the search. On MinIO, a renewal creates the file again if
+    // another process has just removed it as stale, and a process that has seen it absent would not read it again
+    // (KnownLockFiles). A file that restore() has created is already in the log.
     const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
-    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // also after an error
+    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // or the search failed
       (void)io_.remove(file.name, file.stored);
       return lose(file);
     }
@@ -369,14 +374,15 @@ void FileLockStore::renew_all(const Cancellation& stop) {
     if (stop.is_requested()) return;
     const auto renew_file = [this, file] {
       const Exclusive exclusive(*this, *file);
-      // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
+      // End the renewal early at shutdown, or if an interrupted thread needs the file. The InterruptScope ends a wait
+      // for the backend's server. At shutdown, the cancellation also ends the retries of LockFileIo::replace().
       const InterruptScope scope([&] { return renewals_.stopping() || file->access == File::Access::urgently_wanted; });
       const Result<LockStatus> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
-      if (held == LockStatus::held) finish_parking(*file);  // after an error, the next round tries again
+      if (held == LockStatus::held) finish_parking(*file);  // after an error, the next renew_all() tries again
     };
     renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
   }
-  renewals_.wait(Deadline::in_ms(io_.expire_ms() / 6));  // half of the time until the next round
+  renewals_.wait(Deadline::in_ms(io_.expire_ms() / 6));  // half of the interval between calls of renew_all()
 }
 
 void FileLockStore::cancel_renewals() {
@@ -440,7 +446,8 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
 // --- handoff ---
 
 LockStore::Parked FileLockStore::park_reference(File& file) {
-  // An offer would let another process take the token from a job that is still running here.
+  // Keep our adopter suffix while another job of this process uses the token. Without the suffix, another process could
+  // adopt the token and take the lock from that job.
   const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
   const bool stays_in_use = is_adopted && file.references() > file.parked_references() + 1;
   const Result<LockStatus> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
@@ -457,7 +464,7 @@ LockStore::Parked FileLockStore::park(const Requests& requests, const std::strin
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);
     if (park_reference(file) == Parked::needs_table) complete = false;
-    return LockStatus::held;  // the other files are parked in any case
+    return LockStatus::held;  // never stop early, because the other files must be parked too
   });
   return complete ? Parked::tokens_suffice : Parked::needs_table;
 }
@@ -474,7 +481,7 @@ Result<LockStatus> FileLockStore::resume(const Requests& requests, const std::st
     held = rewrite(file, owner + adopter_suffix_in(file.name));
     if (held != LockStatus::held) break;
     if (file.parked_references() == 0) continue;
-    file.unpark_reference();  // at once, or a renewal would offer the token again
+    file.unpark_reference();  // do this now, or a background renewal would offer the token again
     resumed.push_back(reference.file);
   }
   if (held == LockStatus::held) return LockStatus::held;
@@ -496,7 +503,8 @@ bool FileLockStore::is_expired(const LockToken& token) const {
 
 bool FileLockStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
   if (token.owner_id() != owner) return false;
-  // A holder's token counts as offered, because a job can be delivered before its sender has parked the lock set.
+  // A token with the suffix of its original holder can be adopted too, because the receiver of a job may call adopt()
+  // before the sender has parked the lock set.
   if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
   if (token.suffix() == adopter_suffix_in(file)) return true;  // see LockManager::find_handoff()
   return has_dead_holder(file, token);
@@ -514,7 +522,8 @@ Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const Lock
   const auto primary = io_.read(name);
   RAGFS_RETURN_IF_ERROR(primary);
   if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
-  // A handoff must not claim more than the token provides. Without `covered`, it claims no kind (see locked_by()).
+  // Reject a handoff that claims a tree lock if the token is only an exact lock. A handoff without `covered` does not
+  // state the kind of lock, so it gets the token's kind (see locked_by()).
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
     return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
   }
@@ -550,7 +559,7 @@ void FileLockStore::offer_again(const Offer& offer) {
 }
 
 Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHandoff& handoff) {
-  // Reads all tokens first. Otherwise each attempt at an incomplete handoff would renew its remaining tokens.
+  // Read all tokens before changing any. If one token cannot be adopted, each retry would otherwise renew the others.
   std::map<std::string, Offer> offers;
   for (const std::string& lock_path : handoff.lock_paths) {
     RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path));
@@ -569,7 +578,7 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
   std::vector<References> granted;
   for (const std::string& lock_path : handoff.lock_paths) {
     auto offer = offers.extract(lock_path);
-    if (!offer) continue;  // named twice
+    if (!offer) continue;  // the handoff lists this lock path twice
     requests.push_back(std::move(offer.mapped().request));
     granted.push_back(std::move(offer.mapped().adopted));
   }

@@ -91,7 +91,9 @@ void HeldLockFile::on_ended() {
 
 int64_t HeldLockFile::renewed_ns() const {
   if (has_ended()) return 0;
-  const int64_t confirmed_ns = confirmed_ns_;  // first, because the events clear it last
+  // Read confirmed_ns_ first. The on_...() methods set displaced_renewal_ns_ before they clear confirmed_ns_, so a
+  // concurrent reader cannot miss both times.
+  const int64_t confirmed_ns = confirmed_ns_;
   return std::max(confirmed_ns, displaced_renewal_ns_.load());
 }
 
@@ -133,7 +135,8 @@ FileLockStore::Exclusive::Exclusive(FileLockStore& store, HeldLockFile& file, bo
   const MutexLock lock(store.mutex_);
   while (file.access != Access::idle && wait_interruptibly(store.idle_, store.mutex_, Deadline::never())) {
   }
-  while (file.access != Access::idle) {  // only after an interrupt; bounded by the timeout of the holder's backend call
+  // This loop runs only after an interrupt. It lasts at most until the backend call of the other thread times out.
+  while (file.access != Access::idle) {
     file.access = Access::urgently_wanted;
     (void)store.idle_.wait_until(store.mutex_, Deadline::never());
   }

@@ -1,6 +1,7 @@
 // HeldLockFile: the state of one lock file that a FileLockStore holds. All locks of one owner on that file share it.
 //
-// The store does the I/O and reports each result. Only the on_...() methods change the state:
+// FileLockStore ("the store") does the I/O, and reports each result by calling an on_...() method. Only those methods
+// change the state:
 //
 //   from                   event                 to         cause
 //   acquiring              on_confirmed()        in_place   the file was created, or its token was taken over
@@ -12,17 +13,20 @@
 //   any other              on_ended()            ended      the acquisition has failed, or the lock is lost or released
 //
 // Events that keep the state are not listed, such as a successful renewal or a second removal.
-// A renewal whose write fails keeps the lock, and the next one tries again. A renewal
-// loses the lock if it finds another owner's token, a missing file that was in_place, or a lost stand-in. After a gap
-// (see has_gap()), it also loses the lock unless a new search finds no conflict.
+// If the write of a renewal fails, the lock is kept, and the next renewal tries again. The lock is lost if a renewal
+// finds another owner's token, finds that a file in the state in_place is missing, or finds that the stand-in (see
+// below) is lost. A "gap" is a period in which the token was stale or missing. After a gap, the renewal searches for
+// conflicts again, and the lock is lost unless that search finds none.
 //
-// A "stand-in" holds the lock of a displaced or deleted file. It is either a guard, which is a second lock file beside
-// the removed directory, or a substitute, which is a kernel lock. A file deeper in the removed tree has none, and
-// the root of a mount has no guard.
-// A handoff is not a state: it parks references, and the file is renewed as before until an adopter changes its token.
+// A "stand-in" holds the lock while the lock file is displaced or deleted. It is either a guard, which is a second lock
+// file beside the removed directory, or a substitute, which is a kernel lock on a full disk. Only the lock of the
+// removed directory itself gets a guard, and not if that directory is the root of a mount.
+// A handoff does not change the state. It only counts references as parked, and the file is renewed as before until an
+// adopter changes its token.
 //
-// Thread-safety: the constants, state() and the times may be read from any thread. The rest needs an Exclusive, or
-// the store's mutex while no Exclusive exists.
+// Thread-safety: the const members, state() and the methods under "Times" may be used from any thread. For everything
+// else, the caller must hold the file's Exclusive (see below), or the store's mutex while no thread holds that
+// Exclusive.
 #pragma once
 
 #include <atomic>
@@ -53,26 +57,30 @@ class HeldLockFile {
 
   // --- Events ---
 
-  // `token` is about to be written to a new file, or was read from the file that is being taken over. A takeover
-  // during an acquisition skips this event, because the acquisition searches for conflicts anyway.
+  // Records the first token: the one that is about to be written to a new file, or the one that was read from a file
+  // that is being adopted. FileLockStore::create() does not call this again when it takes over a leftover file. A gap
+  // before that takeover does not matter, because the acquisition searches for conflicts anyway.
   void on_first_token(LockToken token);
-  // That token belongs to a dead process.
+  // Records that the file is being adopted from a dead holder: either its process has exited, or its token has expired.
   void on_inherited(int64_t now_ns);
-  // `stored` is in the file, and no conflicting lock was taken during a gap. Releases the substitute.
+  // Records that the file holds the token `stored`, and that no other process has taken a conflicting lock during a
+  // gap. Releases the substitute, which is no longer needed.
   void on_confirmed();
-  // A substitute was taken or renewed. The times here and below are the wall clock before the I/O.
+  // Records that a substitute was taken or renewed. Here and below, `start_ns` is the wall clock time before the I/O.
   void on_substituted(std::unique_ptr<KernelLocks::Substitute> substitute, int64_t start_ns);
-  // Between these two, the file must not be written, because that could create it again. Removals may overlap.
+  // Called before and after the removal of a directory that contains the file. Between the two calls, the file must not
+  // be written, because a write could create it again. Several removals may overlap.
   void on_removal_begun();
   void on_removal_ended();
-  // Requires a guard.
+  // Records that the removal has deleted the file. `guard` must be set.
   void on_deleted();
-  // A renewal has skipped the file, because of a removal.
+  // Records that a renewal has not written the file, because its directory is being removed.
   void on_rewrite_skipped(int64_t start_ns);
   void on_rewrite_begun(const LockToken& next);
   // A renewal has found a displaced file missing. That begins a gap.
   void on_found_missing(int64_t start_ns);
-  // Releases the substitute. The guard stays until the last reference goes, because a write may be in transit.
+  // Records that the lock is no longer held, and releases the substitute. The guard is kept until the last reference is
+  // dropped, because a write under this lock may still be on its way to the backend.
   void on_ended();
 
   // The last tokens that were sent to the file, whatever the result. A late request can still store one of them.
@@ -84,18 +92,21 @@ class HeldLockFile {
 
   // The time of the last token that is known to hold the lock; 0 if the file has been missing since.
   int64_t confirmed_ns() const { return confirmed_ns_; }
-  // Whether the token has been stale or missing since then, so that it did not exclude other processes.
+  // Whether the token has been stale or missing at some time since confirmed_ns(). During such a gap, it did not
+  // exclude other processes.
   bool has_gap(int64_t now_ns, int64_t expire_ms) const { return now_ns - confirmed_ns_ > expire_ms * kNsPerMs; }
-  // The last renewal that wrote no token to this file.
+  // The time of the last renewal that wrote no token, because the file was displaced or deleted.
   int64_t displaced_renewal_ns() const { return displaced_renewal_ns_; }
-  // The last renewal of either kind; 0 once the lock has ended.
+  // The later of confirmed_ns() and displaced_renewal_ns(), or 0 once the lock has ended.
   int64_t renewed_ns() const;
-  // When it was taken over from a dead process, or 0.
+  // The time at which the file was adopted from a dead process, or 0 if it was not.
   int64_t inherited_ns() const { return inherited_ns_; }
 
   // --- References: one for each grant or guarded file that uses the file ---
 
-  // Call these around the write for a new reference. The token must have its kind already, but it counts only if held.
+  // Call begin_reference() before the token is written for a new reference, and end_reference() afterwards. The first
+  // call makes needs_tree_token() include the new reference, so that the written token has the right kind. The second
+  // call keeps the reference only if `status` is `held`.
   void begin_reference(bool tree);
   void end_reference(bool tree, LockStatus status);
   void drop_reference(bool tree);
@@ -105,18 +116,19 @@ class HeldLockFile {
   uint32_t references() const { return references_; }
   uint32_t parked_references() const { return parked_references_; }
   bool needs_tree_token() const { return tree_references_ > 0; }
-  // Whether no running job of this process uses the token. That includes a token that is still being taken over.
+  // Whether all references are parked, so that no running job of this process uses the token. This is also true while
+  // the token is being adopted, because the file has no reference yet.
   bool is_offered() const { return parked_references_ == references_; }
 
   const std::string path;  // the locked path
   const std::string name;
   const std::string owner;
   const std::shared_ptr<KernelLocks> kernel_locks;  // of the mount, if it has any
-  const std::string holder;                         // LockToken::owner until a handoff
-  LockToken stored;                                 // as last written
+  const std::string holder;                         // the LockToken::owner that is written until a handoff
+  LockToken stored;                                 // the token that was last written to the file
   std::shared_ptr<HeldLockFile> guard;
 
-  // The lock word of FileLockStore::Exclusive, which alone writes it, under the store's mutex.
+  // The state of the lock that FileLockStore::Exclusive takes. Only Exclusive changes it, under the store's mutex.
   enum class Access : uint8_t {
     idle,
     busy,
@@ -139,10 +151,11 @@ class HeldLockFile {
   std::unique_ptr<KernelLocks::Substitute> substitute_;
 };
 
-// Serializes the I/O on one HeldLockFile. It cannot fail, because an interrupted thread must still release its locks.
+// A scoped lock that serializes the I/O on one HeldLockFile. Its constructor keeps waiting even after an interrupt,
+// because an interrupted thread must still release its path locks.
 class FileLockStore::Exclusive {
  public:
-  // A new file is busy from the start. With `is_new`, its creator takes that over.
+  // A new HeldLockFile starts in the locked state. Its creator passes `is_new` to own that lock without waiting.
   Exclusive(FileLockStore& store, HeldLockFile& file, bool is_new = false);
   ~Exclusive();
   Exclusive(const Exclusive&) = delete;

@@ -16,12 +16,15 @@
 namespace ragfs {
 namespace {
 
-// The cache's presence locks use the offsets below 2^62.
+// The bytes that this file locks start at 5 * 2^60, because the cache locks the offsets below 2^62 for its own
+// purposes.
 constexpr off_t kRangeBytes = off_t{1} << 60;
 constexpr off_t kFirstProcessByte = 5 * kRangeBytes;
 constexpr off_t kFirstSubstituteByte = 6 * kRangeBytes;
 
-// Each statement about a path has a slot. The locked byte within the slot gives the second of the last renewal.
+// A substitute states facts about paths (PathByte): a path is locked, is locked as a tree, or has a lock below it. Each
+// pair of a fact and a path is hashed to a range of bytes, called a slot. The position of the locked byte within the
+// slot encodes the time of the last renewal, in seconds.
 constexpr off_t kSlotBytes = off_t{1} << 33;
 enum class PathByte : char { locked = 'E', tree_locked = 'T', has_lock_below = 'B' };
 
@@ -30,7 +33,8 @@ off_t slot_of(PathByte meaning, PathView path) {
   return kFirstSubstituteByte + static_cast<off_t>(hash % (kRangeBytes / kSlotBytes)) * kSlotBytes;
 }
 
-// Uses every second byte, because the kernel merges adjacent locks.
+// Returns the offset within a slot for the time `wall_ns`. Only even offsets are used, because the kernel would merge
+// locks on adjacent bytes, and find() recognizes RAGFS's locks by their length of one byte.
 off_t byte_in_slot(int64_t wall_ns) { return 2 * std::max<int64_t>(wall_ns / kNsPerSec, 0); }
 
 }  // namespace
@@ -87,7 +91,7 @@ std::unique_ptr<KernelLocks::Substitute> KernelLocks::Substitute::take(KernelLoc
   std::unique_ptr<Substitute> substitute(new Substitute(locks));
   for (const off_t slot : slots) {
     const off_t offset = slot + byte_in_slot(Clock::system().wall_ns());
-    const MutexLock lock(locks.mutex_);  // the system call never waits
+    const MutexLock lock(locks.mutex_);  // safe to hold here, because set_byte() never waits
     if (!locks.set_byte(offset, F_RDLCK)) return nullptr;
     ++locks.uses_[offset];
     substitute->offsets_.push_back(offset);
@@ -109,7 +113,9 @@ bool KernelLocks::is_renewed(off_t slot, int64_t expire_ms) const {
   return find(slot + oldest, kSlotBytes - oldest) == Found::ours;
 }
 
-// A user who may only read the directory can lock its bytes too, but cannot keep its change time recent.
+// Substitutes count only while the change time of the root directory is recent; Substitute::take() updates it. A user
+// with only read permission can lock the directory's bytes too, but cannot update that time, and so cannot keep
+// blocking writers with false substitutes.
 bool KernelLocks::has_valid_substitutes(int64_t expire_ms) const {
   if (find(kFirstSubstituteByte, kRangeBytes) == Found::none) return false;
   struct stat status = {};

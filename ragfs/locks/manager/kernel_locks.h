@@ -1,10 +1,12 @@
 // KernelLocks: the byte locks of one process on the root directory of a local mount.
 //
-// The kernel releases them when the process ends, in whichever container it ran. They need no disk space. Two uses:
-// - One byte shows that this process is running. Its tokens carry the name() of that byte.
+// These are fcntl() locks on single bytes. The kernel releases them when the process ends, in whichever container it
+// ran, and they need no disk space. They have two uses:
+// - One locked byte shows that this process is running. The process's tokens contain the name() of that byte.
 // - A Substitute holds a path lock while the disk has no room for the lock file.
-// A directory allows only read locks, which never conflict. As with lock files, a process sets its locks and then
-// searches for those of others. docs/internals/formats.md has the offsets.
+// A directory can only have read locks, which never conflict, so the kernel excludes nobody. Instead, as with lock
+// files, a process first sets its own locks and then searches for those of other processes. docs/internals/formats.md
+// lists the offsets.
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
@@ -30,12 +32,15 @@ class KernelLocks {
   // device and inode numbers do not prove that two processes see the same locks.
   static std::shared_ptr<KernelLocks> open(int root_fd);
 
-  // "SCOPE-OFFSET". The scope stands for this boot and this directory.
+  // Returns "SCOPE-OFFSET", which identifies this process. SCOPE is a hash of the boot ID and the root directory, and
+  // OFFSET is the byte that this process has locked.
   const std::string& name() const { return name_; }
-  // The state of the process with that name(). It is unknown for another scope.
+  // Returns whether the process whose name() is `name` is running or has exited. The result is `unknown` if the name
+  // has another SCOPE.
   HolderState state_of(std::string_view name) const;
 
-  // Belongs to one thread at a time. The destructor releases the lock.
+  // A path lock that consists of kernel locks instead of a lock file. Only one thread at a time may use the object. The
+  // destructor releases the lock.
   class Substitute {
    public:
     // `path` is relative to the mount. `locks` must outlive the object. Returns nullptr on failure.
@@ -49,28 +54,32 @@ class KernelLocks {
     KernelLocks& locks_;
     std::vector<off_t> offsets_;
   };
-  // Whether another process has a Substitute of `path` or of a tree above it, or one strictly below `dir`. Normally one
-  // system call. A Substitute expires `expire_ms` after take(), so its holder must take a new one in time.
+  // The first method tells whether another process has a Substitute for `path`, or for a tree above `path`. The second
+  // tells whether it has one strictly below `dir`. Each normally makes one system call. A Substitute is ignored from
+  // `expire_ms` after take() on, so its holder must take a new one before then.
   bool has_substitute_at_or_above(PathView path, int64_t expire_ms) const;
   bool has_substitute_below(PathView dir, int64_t expire_ms) const;
 
  private:
-  // The result of a query. `foreign`: another program's lock, which may hide ours, or an error.
+  // The result of find(). `ours`: a one-byte lock, as RAGFS processes set them. `foreign`: an error, or another
+  // program's lock, which may hide a lock of a RAGFS process.
   enum class Found : uint8_t { none, ours, foreign };
 
   explicit KernelLocks(OwnedFd fd) : fd_(std::move(fd)), fork_guard_(close_on_fork(fd_.get())) {}
   bool set_byte(off_t offset, short type) const;
-  // Does not report the locks of this object.
+  // Looks for a lock in the given range of bytes. The kernel does not report the locks that this object has set.
   Found find(off_t start, off_t length = 1) const;
   bool is_renewed(off_t slot, int64_t expire_ms) const;
   bool has_valid_substitutes(int64_t expire_ms) const;
 
   const OwnedFd fd_;
-  const ForkGuard fork_guard_;  // a child must not keep a killed parent's locks
+  // Closes fd_ in a child of fork(). The child would otherwise keep the parent's locks alive after the parent is
+  // killed.
+  const ForkGuard fork_guard_;
   std::string scope_;
   std::string name_;
   Mutex mutex_;
-  std::map<off_t, uint32_t> uses_ RAGFS_GUARDED_BY(mutex_);  // of each byte, by Substitutes
+  std::map<off_t, uint32_t> uses_ RAGFS_GUARDED_BY(mutex_);  // for each locked byte, how many Substitutes use it
 };
 
 }  // namespace ragfs

@@ -32,7 +32,8 @@ class LocalLockStorage final : public BackendFileSystem {
     return written;
   }
 
-  // Returns nullptr if the directory has none. Normally, only the first call for a directory makes system calls.
+  // Returns the KernelLocks of the root directory, or nullptr if they are not available, as on a non-local file system.
+  // The result is kept, so normally only the first call for a root directory makes system calls.
   std::shared_ptr<KernelLocks> kernel_locks() {
     const uint64_t changes = root_changes_();
     {
@@ -40,7 +41,8 @@ class LocalLockStorage final : public BackendFileSystem {
       if (opened_at_ == changes) return locks_;
     }
     std::shared_ptr<KernelLocks> opened = KernelLocks::open(root_fd_);
-    if (opened == nullptr && is_on_local_file_system(root_fd_)) return nullptr;  // a failure like EMFILE may pass
+    // Do not remember a failure on a local file system, because it may be temporary, like EMFILE.
+    if (opened == nullptr && is_on_local_file_system(root_fd_)) return nullptr;
     const MutexLock lock(mutex_);
     if (opened_at_ != changes) locks_.swap(opened);
     opened_at_ = changes;
@@ -54,7 +56,7 @@ class LocalLockStorage final : public BackendFileSystem {
   const std::function<uint64_t()> root_changes_;
   const std::function<void()> on_created_;
   Mutex mutex_;
-  std::optional<uint64_t> opened_at_ RAGFS_GUARDED_BY(mutex_);  // a value of root_changes_()
+  std::optional<uint64_t> opened_at_ RAGFS_GUARDED_BY(mutex_);  // root_changes_() when locks_ was opened
   std::shared_ptr<KernelLocks> locks_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_{[this] { reset_in_child(); }};
 };

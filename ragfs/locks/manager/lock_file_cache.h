@@ -19,7 +19,8 @@ namespace ragfs {
 
 class LockFileCache {
  public:
-  // False while the log may miss the creation of `file`. The cache then knows nothing about that file. Does no I/O.
+  // Whether the cache may answer for `file`. It may not while the file could be created without a record in the
+  // invalidation log. Does no I/O.
   virtual bool covers(PathView file) const = 0;
   // Returns the same as `storage.read_many()`, but reads only the files whose state is unknown. May poll the log.
   virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) = 0;
@@ -27,21 +28,25 @@ class LockFileCache {
   // covered, because it may have to announce the file to the caches of other processes.
   virtual FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file,
                                             std::string_view expected, std::string_view replacement) = 0;
-  // Stops answering reads of `file` with this process's token. Call it before another process can adopt the token,
-  // because an adoption has no item in the log.
+  // Forgets that `file` holds this process's token, so that the next read asks the storage. Call it before another
+  // process can adopt the token, because the invalidation log does not show an adoption.
   virtual void forget_token(PathView file) = 0;
 
-  // The next two results may be wrong, so exclusion must not depend on them. Neither method does I/O.
-  // True if the cache covers `file`, and this process has neither read nor created it recently.
+  // The next two methods give only hints that may be wrong, so mutual exclusion must not depend on them. Neither does
+  // I/O.
+  //
+  // is_new() returns true if the cache covers `file`, and this process has neither read nor created it recently.
   virtual bool is_new(PathView file) const = 0;
-  // The outer value is empty if the cache has no entry for `path`. The inner one is empty if the path was missing.
+  // Returns the kind of `path` as it was last cached. The outer optional is empty if the cache knows nothing about the
+  // path. The inner optional is empty if the path was missing.
   virtual std::optional<std::optional<FileKind>> last_known_kind(PathView path) const = 0;
 
  protected:
   ~LockFileCache() = default;
 };
 
-// The storage of the lock files of an object store.
+// The file system through which LockFileIo reaches the lock files of an object store. It adds access to the mount's
+// LockFileCache.
 class CachedLockStorage final : public BackendFileSystem {
  public:
   // `cache` returns the mount's current cache, which is a new one in a child of fork().

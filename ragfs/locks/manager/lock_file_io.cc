@@ -21,13 +21,15 @@
 namespace ragfs {
 namespace {
 
-// Upstream creates or truncates a lock file before it writes the token. An older empty file was left by a crash.
+// Upstream leaves a lock file empty for a moment before it writes the token. A file that stays empty for longer than
+// this was left by a crash, and is stale.
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
-// A lock file whose times are further ahead was not written by a live holder. It would otherwise never expire.
+// A lock file whose modification time is further in the future than this is stale: no running holder has written it.
 constexpr int64_t kMaxClockSkewMs = 3'600'000;
-// Pages of one recursive listing. Directories beyond them are listed one by one.
+// The maximum number of pages in one recursive listing. The directories that it does not reach are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
-// The default of S3Config::max_parallel. A larger batch would take several round trips.
+// The number of lock files that one call reads. It equals the default of S3Config::max_parallel, because a larger batch
+// would take several round trips.
 constexpr size_t kLockFilesPerBatch = 16;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
@@ -68,7 +70,7 @@ class LockSearchLister {
   LockSearchLister(FileSystem& backend, PathView top) : backend_(backend) {
     if (!backend.traits().costs.lists_subtrees) return;
     auto all = backend.read_dirs_below(ctx_, top, {.max_requests = kMaxListingPages});
-    if (!all) return;  // it only saves round trips
+    if (!all) return;  // ignore the error, because list() can still read each directory separately
     for (DirectoryListing& listing : *all) prefetched_.emplace(std::move(listing.path), std::move(listing.entries));
   }
 
@@ -80,7 +82,8 @@ class LockSearchLister {
     if (entries) return entries;
     const ErrorCode code = entries.error().code;
     if (is_absence(code)) return std::vector<FileInfo>();
-    // An unreadable directory may contain another user's lock, unless it is the one that fsck owns.
+    // An unreadable directory fails the search, because it may contain another user's lock. The exception is
+    // lost+found, which belongs to fsck.
     if (code == ErrorCode::permission_denied && dir.view().name() == "lost+found") return std::vector<FileInfo>();
     return lock_io_error(entries.error());
   }
@@ -104,7 +107,6 @@ void pause_before_retry(int attempt) {
   if (attempt > 0) sleep_until(Deadline::in_ms(attempt));
 }
 
-// Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
 FileSystem& LockFileIo::Location::writer() const {
   if (!backend->traits().has_implicit_directories()) return *backend;
   return mount.counted != nullptr ? mount.counted->inner() : *mount.file_system;
@@ -117,7 +119,7 @@ FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, 
   FlaggedResult<bool> swapped = known != nullptr ? known->replace_token(*backend, ctx, within(), expected, text)
                                                  : backend->compare_and_write(ctx, within(), expected, text);
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
-  // A store without conditional writes needs the IntentLock that the cache provides.
+  // The store has no conditional writes, so write through the cache, which excludes other writers with an IntentLock.
   return writer().compare_and_write(ctx, within(), expected, text);
 }
 
@@ -159,7 +161,7 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (!location) return std::nullopt;
   const Context ctx;
   if (const ObjectLockSupport* const objects = location->object_locks()) {
-    // The cache only selects the cheaper way to ask.
+    // The cached attributes only select the cheaper request to the backend: stat() for a file, and otherwise kind_of().
     const std::optional<FileInfo> cached = location->writer().try_stat(ctx, location->within());
     if (!cached || cached->is_dir()) {
       const auto kind = objects->kind_of(ctx, location->within());
@@ -275,12 +277,11 @@ bool LockFileIo::is_link(std::string_view path) const {
          kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
 }
 
-// Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
-// other's new token. A conditional write first selects the one process that may delete.
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
   if (file.enforces_removal_condition()) {
-    // Another token would refuse the concurrent searches, and a local disk may have no room for it.
+    // Delete the file directly. A temporary token, as in the other branch, would make concurrent searches report a
+    // conflict, and a full local disk may have no room for it.
     Result<bool> removed = false;
     for (int attempt = 0; attempt < kMaxLockFileAttempts; ++attempt) {
       pause_before_retry(attempt);
@@ -310,7 +311,6 @@ void LockFileIo::remove_if_abandoned(const std::string& file) {
 }
 
 void LockFileIo::watch(const std::string& file) {
-  // Elsewhere a removal first claims the file, and that token would refuse this process's own next lock.
   const auto location = locate(file);
   if (location && location->object_locks() != nullptr && location->enforces_removal_condition()) abandoned_.watch(file);
 }
@@ -326,7 +326,6 @@ void LockFileIo::retire(const std::string& file, const LockToken& token) {
 }
 
 bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
-  // The token of a dead adopter stays, because its job is delivered again.
   if (token.suffix().starts_with(kHolderMark) && holder_of(file, token) == HolderState::exited) return true;
   return abandoned_.contains(file, token);
 }
@@ -354,8 +353,8 @@ LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content
   const std::string_view text = content->view();
   const Result<LockToken> token = parse_lock_token(text);
   if (token) {
-    // An abandoned token is stale at any age. This precedes the owner test, because the leftover file would also keep
-    // its own owner from creating the lock file again.
+    // An abandoned token is stale even if it has not expired. Handle it before comparing the owners, because the
+    // leftover file would also keep its own owner from creating the lock file again.
     const bool abandoned = stale != StaleTokens::count && is_abandoned(file.path.text(), *token);
     if (abandoned && dismiss_stale(file, text, token->tree, stale)) return std::nullopt;
     if (token->owner_id() == owner) return std::nullopt;
@@ -394,7 +393,6 @@ LockOutcome LockFileIo::check_all(std::span<const Candidate> candidates, std::st
   });
 }
 
-// Reads consecutive candidates of one mount in one call, which is one round trip on S3 and SQL.
 LockOutcome LockFileIo::check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
   std::vector<std::pair<Location, const Candidate*>> files;
   files.reserve(candidates.size());
@@ -410,7 +408,8 @@ LockOutcome LockFileIo::check_batch(std::span<const Candidate> candidates, std::
     for (const Result<Bytes>& content : files[next].first.read_many(paths)) {
       const auto& [file, candidate] = files[next++];
       LockOutcome found = check(file, content, candidate->trees_only, owner, stale);
-      // A link that loops or leaves the mount has no lock file inside it, and it must remain removable.
+      // Ignore an error from reading the lock file inside the locked path if that path is a symbolic link. A link that
+      // loops or leaves the mount has no lock file inside it, and users must still be able to lock and remove it.
       const std::string_view dir = parent_of_locked(candidate->file);
       if (!found && !candidate->trees_only && candidate->file == directory_lock_path(dir) && is_link(dir)) continue;
       if (!is_free(found)) return found;
@@ -462,12 +461,13 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     if (target.is_created || target.is_presumed_absent) skipped.insert(target.file);
   }
   std::erase_if(candidates, [&](const Candidate& candidate) { return skipped.contains(candidate.file); });
-  // Files outside the shared mounts would take up places in the batches.
+  // Drop the candidates outside the shared mounts. They are never read, but would take up places in the batches.
   if (candidates.size() > kLockFilesPerBatch) {
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
   }
   if (LockOutcome found = check_all(candidates, owner, stale); !is_free(found)) return found;
-  // A substitute may stand for a sidecar, so it is also read after the inner file.
+  // Look for substitutes (kernel_locks.h) last. On a full disk, a substitute can replace the sidecar that guards a
+  // removal, so it too must be checked after the lock file inside the directory.
   for (const LockTarget& target : targets) {
     const auto location = locate(target.path);
     const auto locks = location ? location->kernel_locks() : nullptr;
@@ -520,7 +520,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
 
 Result<void> LockFileIo::make_markers(const std::string& file) const {
   const auto location = locate(file);
-  if (!location || is_reserved_path(location->within().parent())) return {};  // create() reports these
+  if (!location || is_reserved_path(location->within().parent())) return {};  // create() reports the error
   return make_marker_parents(location->writer(), Context(), location->within());
 }
 
@@ -540,17 +540,19 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
-      // The write may have been applied although its reply was lost, or may still be applied. A backend that is still
-      // silent would make the caller wait for a second timeout.
+      // The write may have been applied, so try to remove the token, and mark it as abandoned. Do not mark it after a
+      // failed remove(), because remove() has then already decided whether that is safe.
       const bool responds = code == ErrorCode::network || responds_soon(*location->backend, location->within());
-      if (!responds || remove(file, token)) abandon_token(file, token);  // a failed remove() decides that itself
+      if (!responds || remove(file, token)) abandon_token(file, token);
       return std::unexpected(preparation_error(written.error()));
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
-      if (may_arrive_late) retire(file, token);  // a retry was refused, but an earlier attempt may find the name free
+      // The last request failed, but an earlier, delayed request may still create the file with this token.
+      if (may_arrive_late) retire(file, token);
       return std::unexpected(preparation_error(written.error()));
     }
-    // Use the mount table, so that the cache sees the new directories. Another process may remove them again.
+    // Create the directories through the mount table, so that the cache sees them. Another process may remove them
+    // again before the next write, which is why this is a loop.
     Context uncached = ctx;
     uncached.bypass.cache = true;  // the cache may not have noticed an outside removal
     auto created = table_->ensure_parent_dirs(uncached, location->path, kDefaultDirMode);
@@ -564,7 +566,7 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
   if (!content && is_absence(content.error().code)) return Mismatch::missing;
   if (!content) return lock_io_error(content.error());
   if (content->empty()) return Mismatch::transient;  // upstream is rewriting the file, and truncates it first
-  // The token is unchanged if a concurrent compare-and-swap had only locked the file.
+  // The file still has our token. The swap then failed only because a concurrent compare-and-swap had locked the file.
   if (content->view() == lock_token_text(stored)) return Mismatch::transient;
   // An earlier update may have been applied although it reported an error. The file then has another time, or already
   // `next_owner`, which differs after an adoption. Retry with the token that was found.
@@ -584,7 +586,8 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const FlaggedResult<bool> reply = location->compare_and_write(ctx, lock_token_text(stored), next);
-    if (flags_of(reply).may_apply_late) watch(file);  // some stores would apply it even after the release
+    // On some stores, a delayed PUT could create the file again even after its release.
+    if (flags_of(reply).may_apply_late) watch(file);
     RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
       stored = next;
@@ -609,7 +612,6 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
   Context ctx;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
-    // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
     if (location->backend->traits().has_implicit_directories()) {
       RAGFS_ASSIGN_OR_RETURN(const Update renewal, renew_if_half_expired(file, stored));
       if (renewal != Update::done) return renewal;
@@ -631,7 +633,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   const auto location = removed ? std::nullopt : locate(file);
   if (removed) retire(file, stored);
   if (!location) return removed;
-  // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
+  // Do not abandon the token if a late DELETE could remove the next holder's file; see the comment in the header.
   const bool must_expire = removed.error().flags.may_apply_late &&
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();

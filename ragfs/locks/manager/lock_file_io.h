@@ -5,7 +5,8 @@
 // disappear. These two operations then pass through the mount's cache, which invalidates the affected listings.
 // If the mount has a LockFileCache, that cache answers most reads of lock files without a request.
 // All paths are absolute paths of the mount table. FileLockStore, not this class, remembers which locks are held.
-// A tree lock covers a path and everything below it. An exact lock covers the path alone.
+// A tree lock covers a path and everything below it. An exact lock covers the path alone. "Upstream" is OpenViking's
+// own module, which uses the same lock files.
 //
 // A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, if this
 // object has abandoned it (abandoned_tokens.h), or if KernelLocks prove that the process that acquired it has exited.
@@ -36,13 +37,14 @@ namespace ragfs {
 struct LockTarget {
   std::string path;  // the locked path
   std::string file;  // the path of the lock file
-  // As in LockRequest.
+  // `tree` and `make_parents` have the same meaning as in LockRequest.
   bool tree = false;
   bool make_parents = true;
   bool has_directory = false;  // the directory of `file` is known to exist
   bool of_lock_set = false;
   bool is_created = false;  // this process has created `file`
-  // The first search does not read `file`, because the conditional PUT that follows reveals another holder anyway.
+  // If true, the search before the creation (LockPlanner::probe()) does not read `file`. If another holder has that
+  // file, the conditional PUT that creates it fails anyway.
   bool is_presumed_absent = false;
 };
 
@@ -51,7 +53,8 @@ class LockFileIo {
  public:
   // How a search treats a stale token: delete it, skip it, or report it as a conflict.
   enum class StaleTokens : uint8_t { remove, ignore, count };
-  // Result of replace() and remove(). `foreign`: the file holds another owner's token, or replace() rejects it.
+  // The result of replace() and remove(). `foreign` means that the file holds another owner's token, or that replace()
+  // was called with `exact` and the token has changed.
   enum class Update : uint8_t { done, missing, foreign };
 
   // `table` is the instance's mount table, used for the changes that the cache must see. `backends` maps the same mount
@@ -62,37 +65,42 @@ class LockFileIo {
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
   bool has_high_latency(std::string_view path) const;
-  // True below the root of a mount with prefix directories. Only such a directory is certain to vanish with all its
-  // lock files.
+  // Whether `path` is strictly below the root of a mount whose directories are only key prefixes, as in S3. Only for
+  // such a directory is it certain that a successful removal has deleted all lock files inside it.
   bool is_key_prefix(std::string_view path) const;
   // The shared mounts strictly below `path`.
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
-  // These three use the LockFileCache of the mount. They return false or nothing if it has none.
+  // These three methods call covers(), is_new() and last_known_kind() of the mount's LockFileCache. They return false
+  // or nothing if the mount has no such cache.
   bool is_cached(std::string_view file) const;
   bool is_new(std::string_view file) const;
   std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
-  // These two are for object stores, and return false if in doubt. The first asks only the cache and does no I/O. The
-  // second fills the cache.
+  // These two methods tell whether `path` is a directory in an object store, and return false if in doubt.
+  // is_known_directory() asks only the mount's cache and does no I/O. is_directory() may ask the backend, and the cache
+  // then stores the answer.
   bool is_known_directory(std::string_view path) const;
   bool is_directory(std::string_view path) const;
   // The mount point of a shared path; "/" for any other.
   Path mount_of(std::string_view path) const;
-  // Those of the mount of `path`, or nullptr if it has none.
+  // Returns the KernelLocks of the mount that contains `path`, or nullptr if that mount has none.
   std::shared_ptr<KernelLocks> kernel_locks(std::string_view path) const;
-  // The state of the process that `token` names, which was read from `file`.
+  // Returns whether the process that `token` names is running or has exited. `file` is the lock file that holds
+  // `token`.
   HolderState holder_of(std::string_view file, const LockToken& token) const;
 
-  // Returns another owner's lock of a target's path, or its tree lock of an ancestor. Reads each file once.
-  // Leaves the targets' created files to check_created().
+  // Searches for a lock of another owner on the path of a target, or for a tree lock of another owner on an ancestor of
+  // that path. Reads each lock file once. Skips the targets' own files if they have been created, because
+  // check_created() reads those.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
-  // Likewise for a lock strictly below `dir`. Does not descend into other mounts.
+  // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
   LockOutcome find_below(const std::string& dir, std::string_view owner, StaleTokens stale = StaleTokens::remove);
-  // Returns a conflict if a created file is missing, or belongs to another owner.
+  // Reads the lock files that this process has created for `targets`. Returns a conflict if one of them is missing or
+  // belongs to another owner.
   LockOutcome check_created(std::span<const LockTarget> targets, std::string_view owner);
   // Removes a lock file if it is stale. Returns whether the file is gone.
   bool remove_if_stale(const std::string& file);
@@ -104,6 +112,9 @@ class LockFileIo {
   // Calls make_marker_parents() for the lock file `file`.
   Result<void> make_markers(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
+  // After a timeout or a network error, the write may have been applied or may still be applied, so this method tries
+  // to remove the token again. It skips the removal if the backend still does not respond, because the caller would
+  // have to wait for a second timeout.
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
   // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
@@ -120,8 +131,12 @@ class LockFileIo {
   // store, this rewrites the token `stored` as a mutation. Returns false if that fails or the file has another token.
   bool announce(const std::string& file, const LockToken& stored);
   // Removes the file if it still belongs to the owner of `stored`.
+  // After an error, the token is marked as abandoned (abandoned_tokens.h), unless our DELETE may still arrive and the
+  // store may ignore its condition. In that case the token must expire. This process could otherwise lock the path
+  // again at once, and the late DELETE would remove the new file.
   Result<Update> remove(const std::string& file, LockToken stored);
-  // Declares that `token` holds no lock of `file` any more, and is stale if a late PUT brings it back.
+  // Records that `token` no longer holds the lock of `file`. If a delayed PUT writes that token to the file again, this
+  // process treats it as stale at once.
   void retire(const std::string& file, const LockToken& token);
   // Ends the background removal of abandoned tokens permanently.
   void stop_watching() { abandoned_.stop(); }
@@ -133,8 +148,9 @@ class LockFileIo {
     std::shared_ptr<FileSystem> backend;  // of backends_
     // The path relative to the mount.
     PathView within() const { return path.view().relative_to(mount.path); }
-    // Returns the file system that creates and removes lock files: `backend`, or, if its directories are implicit, the
-    // layer below the mount's StatsFileSystem, which includes the cache.
+    // Returns the file system that creates and removes lock files. Normally that is `backend`. Where directories are
+    // implicit (S3), a lock file can make its parent directories appear or disappear, and the cache must see that. The
+    // result is then the layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
     FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
@@ -142,10 +158,12 @@ class LockFileIo {
     std::shared_ptr<LockFileCache> cache() const;   // or nullptr
     // Reads lock files of this mount, through its LockFileCache if it has one.
     std::vector<Result<Bytes>> read_many(std::span<const PathView> files) const;
-    // Whether compare_and_remove() is known never to remove another token.
+    // Whether the storage is known to enforce the condition of compare_and_remove(), so that the call can never remove
+    // a token other than the expected one.
     bool enforces_removal_condition() const;
   };
-  // Why a compare-and-swap had no effect. After `transient`, it must be retried, possibly with a new stored token.
+  // The reason why a compare-and-swap had no effect. After `transient`, the caller must retry it; resolve_mismatch()
+  // may have updated the expected token.
   enum class Mismatch : uint8_t { transient, missing, foreign };
   struct Candidate {
     std::string file;
@@ -158,32 +176,47 @@ class LockFileIo {
   bool is_link(std::string_view path) const;
   // Reads the candidates and returns the first conflict.
   LockOutcome check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
+  // Like check_all(), but on one thread. Reads consecutive candidates of one mount in one call, which is one round trip
+  // on S3 and SQL.
   LockOutcome check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
   // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
   LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
                     StaleTokens stale);
-  // The part of check() for a lock that is in the way. `token` is the result of parsing the file's content `text`.
+  // The part of check() that handles a conflicting lock: returns the conflict, unless the token has expired and `stale`
+  // lets the search pass it. `token` is the result of parsing the file's content `text`.
   LockOutcome conflict_unless_expired(const Location& file, std::string_view text, const Result<LockToken>& token,
                                       StaleTokens stale);
-  // Applies `stale` to a file with the stale content `text`. Returns whether the search may pass the file.
+  // Handles a lock file whose content `text` is stale in the way that `stale` selects. Returns true if the file no
+  // longer counts as a conflict.
   bool dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale);
   LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
-  // Unless the storage enforces that condition, first replaces `text` with a temporary token of the kind `tree`.
+  // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
+  // other's new token. Unless the storage enforces that condition, this method therefore first replaces `text` with a
+  // temporary token of the kind `tree`. That conditional write selects the one process that may delete.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
-  // After a request for `file` whose outcome is in doubt. Needs an object store with a conditional DELETE.
+  // Call this after a request for `file` that may still be applied later. A background task then removes the file if an
+  // abandoned token appears in it.
+  // Does nothing unless the mount is an object store that enforces conditional DELETEs. On other stores, remove_stale()
+  // first writes a temporary token, which would conflict with this process's own next lock of that file.
   void watch(const std::string& file);
   // Marks `token`, and all others that its owner has written to `file` so far, as stale.
   void abandon_token(const std::string& file, const LockToken& token);
-  // Whether the token is stale at any age.
+  // Whether the token is stale although it may not have expired: this process has abandoned it, or the process that
+  // acquired it has provably exited. The exit of an adopter does not make its token stale, because its job will be
+  // delivered again and must be able to adopt the token.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
+  // An object store may ignore the condition of a DELETE, which could then remove the next holder's file. Our token
+  // must therefore stay valid until the DELETE arrives. In an object store, this method first renews a token that is
+  // half expired, and sends no DELETE after usable_until().
   Result<Update> remove_token(const std::string& file, LockToken& stored);
   Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored);
-  // Reads the file after a compare-and-swap of `stored` had no effect. A token of `next_owner` is ours too.
-  // `exact`: see replace().
+  // Reads the file to find out why a compare-and-swap that expected `stored` had no effect. If the file holds another
+  // token of the owner of `stored` or of `next_owner`, sets `stored` to that token for the retry. For `exact`, see
+  // replace().
   static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
                                            std::string_view next_owner, bool exact);
 

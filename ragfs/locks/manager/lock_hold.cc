@@ -1,4 +1,4 @@
-// LockManager::Hold.
+// Implements LockManager::Hold, which represents the locks of one operation.
 #include <utility>
 
 #include "ragfs/locks/manager/lock_manager.h"

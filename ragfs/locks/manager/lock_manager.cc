@@ -22,10 +22,11 @@ namespace {
 // Bounds of the mean polling interval for locks that other processes hold.
 constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
-// While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
+// The interval while another thread polls the same lock. That lock may have changed so that it blocks only that thread,
+// so the other waiting threads must still retry occasionally.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLockSet = 16;
-constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // for all lock sets together
+constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // the time that ~LockManager() has for all lock sets together
 
 LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
                         const std::vector<LockRequest>& requests) {
@@ -43,7 +44,7 @@ std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_vie
               fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' {}", handoff.owner_id, problem));
 }
 
-// OpenViking looks for "is no longer owned by", and then acquires the locks again.
+// Keep the words "is no longer owned by". OpenViking looks for them in the error, and then acquires the locks again.
 std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
   return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
                                                     handoff.lock_paths.front(), handoff.owner_id));
@@ -81,7 +82,7 @@ void LockManager::stop_renewal() {
 Deadline LockManager::next_renewal() const { return Deadline::in_ms(std::max<int64_t>(expire_ms_ / 3, 1)); }
 
 Deadline LockManager::renew_all() {
-  const Deadline next = next_renewal();  // includes the duration of this round
+  const Deadline next = next_renewal();  // taken first, so that slow renewals do not lengthen the interval
   store_->renew_all(renewal_.cancellation());
   const MutexLock lock(mutex_);
   if (std::ranges::any_of(lock_sets_, [](const auto& entry) { return entry.second.is_parked(); }))
@@ -185,19 +186,17 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
   auto found = is_observed(requests) ? store_->acquire_and_refresh(requests, owner, on_lock_set_(requests))
                                      : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
-  // Not counted in changes_: that would make polling waiters wake each other continuously.
+  // Do not increment changes_ here, or the failed attempts of polling threads would keep waking each other.
   const MutexLock lock(mutex_);
   held_.remove(requests, owner);
   changed_.notify_all();
   return found;
 }
 
-// Of the threads that wait for one lock of another process, only the one that has put it into polled_ polls often. The
-// others follow when it stops. They would otherwise use up the connections that the rest of this process needs.
 LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                                      LockOutcome outcome, uint64_t seen) {
   const LockWait waiting;
-  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
+  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter keeps processes from colliding again
   std::optional<std::string> polled;
   for (;; outcome = attempt(requests, owner)) {
     if (outcome && *outcome) timeout.on_conflict(**outcome);
@@ -217,7 +216,7 @@ LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockReques
     if (is_local) {
       wait_for_local_holders(requests, owner, deadline);
     } else if (polled) {
-      // The holder may also have been a thread of this process that has released the lock since the attempt.
+      // Also wake up after a release in this process, because the token that was found may be one of its own.
       wait_for_any_release(seen, Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
     } else {
       wait_for_poller(lock_path, Deadline::earlier(deadline, Deadline::in_ms(kSharedPollIntervalMs)));
@@ -282,7 +281,7 @@ Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64
   RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms));
   LockSetRef lock_set = open_lock_set(requests, *owner);
   if (!is_interrupted()) return lock_set;
-  // An interrupted caller discards the result, and nobody could release the lock set.
+  // Release the lock set here, because an interrupted caller discards the result and could never release it.
   (void)release(lock_set.lease_ref, lock_set.ownership_ref);
   return std::unexpected(lock_timeout_error(timeout_ms));
 }
@@ -408,8 +407,8 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
     lock_set->state = State::parking;
     parked = *lock_set;
   }
-  // Another process may adopt and release the lock set, which would leave outdated locks in held_. They are therefore
-  // removed if the tokens alone exclude other owners. They stay if a lock has no token or its renewal failed.
+  // Remove the locks from held_ if the tokens alone exclude other owners, because another process may adopt and release
+  // the lock set without updating held_. Keep them if a lock has no token or its renewal failed.
   const bool tokens_suffice =
       store_ != nullptr && store_->park(parked.requests, parked.owner_id) == LockStore::Parked::tokens_suffice;
   const MutexLock lock(mutex_);
@@ -447,8 +446,7 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
     if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
       return handoff_error(handoff, "was already adopted");
     }
-    // After a restart, a job is delivered again together with the job to which it had passed its lock set. Each has its
-    // own handoff. As in upstream, both get a lock set, and these share the tokens.
+    // This is a different handoff for the same locks, so it gets its own lock set; see the comment in the header.
     return std::string();
   }
   // Only a handoff without a lease_ref may adopt a lock set that was not handed off; see adopt().
@@ -484,7 +482,7 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
     if (!lease_ref.empty()) {
       LockSet& lock_set = lock_sets_[lease_ref];
       RAGFS_DCHECK(!lock_set.is_busy());
-      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // one that is still held stays usable
+      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // a held lock set stays usable
       if (lock_set.adoptions.size() == kMaxAdoptionsPerLockSet) lock_set.adoptions.erase(lock_set.adoptions.begin());
       lock_set.adoptions.push_back(handoff.lease_ref);
       source = lock_set;
@@ -498,7 +496,8 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
 
 Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,
                                             const LockHandoff& handoff) {
-  // An error leaves the lock set parked for a retry. It is lost if a token expired or another process adopted it.
+  // After an error, the lock set stays parked, so that the caller can retry. If resume() reports `lost`, a token has
+  // expired or another process has adopted it, and the lock set is dropped.
   const Result<LockStatus> resumed =
       store_ == nullptr ? LockStatus::held : store_->resume(source.requests, source.owner_id);
   {
@@ -513,7 +512,7 @@ Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const 
   }
   if (resumed == LockStatus::held) return open_adopted(source.requests, source.owner_id, source.adoptions);
   store_->stop_renewing(source.requests, source.owner_id);
-  return adopt_remote(handoff);  // the process that adopted it may have parked it again
+  return adopt_remote(handoff);  // another process may have adopted the lock set and then parked it again
 }
 
 Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
@@ -522,7 +521,7 @@ Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
   const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
     if (renewal_.stopping()) return true;
     const MutexLock lock(mutex_);
-    return held_.conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
+    return held_.conflict(locks, handoff.owner_id).has_value();  // only a different local owner ends the wait
   });
   RAGFS_RETURN_IF_ERROR(adopted);
   if (!*adopted) return no_longer_owned(handoff);

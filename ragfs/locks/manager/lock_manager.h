@@ -74,25 +74,30 @@ class LockManager {
   static constexpr size_t kMaxLockSets = 65'536;
   static constexpr size_t kMaxConflicts = 256;
 
-  // Returns the refresh for the locks of a new lock set, which runs before the lock set is returned. No mutex is held.
+  // Called with the locks of each new lock set, while no mutex is held. Returns the CacheRefresh (lock_store.h) that
+  // revalidates the cached copies of the locked files. That refresh runs before the caller receives the lock set.
   using LockSetObserver = std::function<CacheRefresh(const std::vector<LockRequest>&)>;
 
   // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
-  // Acquisitions wait for the tokens from before the wall clock time `started_ns` (lock_timeout.h); 0 = for none.
+  // `started_ns` is the wall clock time at which this process started, or 0. If a conflicting token was last renewed
+  // before that time, its holder may have been killed, so an acquisition waits for it beyond its timeout
+  // (lock_timeout.h). 0 disables this longer wait.
   explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {},
                        int64_t started_ns = 0)
       : expire_ms_(expire_ms), started_ns_(started_ns), store_(store), on_lock_set_(std::move(on_lock_set)) {}
-  // Releases all lock sets, for at most 3 s; the remaining tokens expire. The tokens of parked lock sets always remain,
-  // so that another process can adopt them.
+  // Releases all lock sets, but spends at most 3 s on that; tokens that are not removed by then expire. The tokens of
+  // parked lock sets are never removed here, so that another process can still adopt them.
   ~LockManager();
   LockManager(const LockManager&) = delete;
   LockManager& operator=(const LockManager&) = delete;
 
-  // Waits up to `timeout_ms`, and after a restart also for the locks of a dead process (docs/internals/locks.md).
+  // Takes the locks and returns a new lock set. Waits up to `timeout_ms` for conflicting locks. After a restart, it may
+  // wait longer, until the tokens of a killed process have expired (lock_timeout.h).
   // `owner_lock_set` is the lease_ref of a lock set to join, "" for a new owner.
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
   Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set);
-  // One attempt of acquire(). A conflict is not counted, because the caller will retry.
+  // try_acquire() makes one attempt of acquire(), and returns the new lock set or the conflict. It does not count a
+  // conflict in the LockReport, because the caller will retry.
   using Attempted = std::variant<LockSetRef, LockConflict>;
   Result<Attempted> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
   // Whether another owner in this process holds a conflicting lock.
@@ -110,8 +115,8 @@ class LockManager {
     Hold& operator=(Hold&&) = delete;
     ~Hold();
 
-    // Returns `ctx` with the expiry of these locks. The mutation must use the result, which is valid until this object
-    // is moved or destroyed. Every call must pass the same `ctx`.
+    // Returns a context like `ctx` that also tells the backend when these locks expire. The mutation must use the
+    // returned context, which is valid until this Hold is moved or destroyed. Every call must pass the same `ctx`.
     const Context& bound(const Context& ctx);
 
    private:
@@ -136,7 +141,8 @@ class LockManager {
   Result<LockStatus> refresh(std::string_view lease_ref, std::string_view ownership_ref);
   // Returns a borrowed reference to the lock set: a LockSetRef without its ownership_ref.
   Result<LockSetRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
-  // Like describe(), for a LockHandoff. From then on, another process may adopt the locks.
+  // Like describe(), for a caller that builds a LockHandoff from the result. From this call on, another process may
+  // adopt the locks, even before hand_off() is called.
   Result<LockSetRef> describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref);
   // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
@@ -157,13 +163,15 @@ class LockManager {
   // If true, other processes can hold locks, and their releases must be polled for.
   bool has_store() const { return store_ != nullptr; }
 
-  // A counter that every release increments, for callers that retry try_acquire() (python/async_locks.cc).
+  // Returns a counter that increases whenever this process releases a lock. Callers that retry try_acquire() pass it to
+  // wait_for_change() (python/async_locks.cc).
   uint64_t changes();
-  // Waits for a release after `seen`, or the deadline, or wake().
+  // Waits until changes() differs from `seen`, or until the deadline. Both a release and wake() end the wait.
   void wait_for_change(uint64_t seen, Deadline deadline);
   void wake();
 
  private:
+  // The states of a lock set, and the methods that change them:
   // release():  usable -> releasing -> erased
   // hand_off(): usable -> parking -> parked; erased when its tokens are lost, or adopted by another process
   // adopt():    parked -> adopting -> replaced by a new lock set, or parked again after an error
@@ -173,36 +181,47 @@ class LockManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     State state = State::usable;
-    // The LockHandoff::lease_ref of the last adoptions that led to this lock set. None of them can be repeated while
-    // the lock set is held. A handoff without a lease_ref marks both the old and the new lock set.
+    // The LockHandoff::lease_ref of each recent handoff whose adoption has led to this lock set. While the lock set is
+    // held, a second adoption of one of those handoffs is refused. The adoption of a handoff without a lease_ref adds
+    // "" to this list in both the original and the new lock set.
     std::vector<std::string> adoptions;
-    // Whether its locks are in held_. False while the lock set is parked and its tokens alone exclude other owners.
-    // Another process may adopt and release a parked lock set, and entries in held_ would then cause false conflicts.
+    // Whether the locks of this lock set are in held_. They are taken out while the lock set is parked, provided that
+    // its tokens alone exclude other owners. The reason is that another process may adopt and release a parked lock
+    // set, after which its entries in held_ would cause false conflicts.
     bool in_table = true;
 
     bool is_parked() const { return state == State::parked || state == State::adopting; }
-    // Whether a thread is updating its tokens. Only that thread may change the state.
+    // Whether a thread is updating the tokens of this lock set. Only that thread may change `state`.
     bool is_busy() const { return state != State::usable && state != State::parked; }
   };
 
   // Removes the locks from held_ and wakes the waiters.
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  // Adds the locks and takes their tokens, waiting up to the timeout.
+  // Adds the locks to held_ and creates their tokens. Waits up to `timeout_ms` for conflicting locks.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
   // One attempt of obtain().
   LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
-  // Whether on_lock_set_ must be called for them.
+  // Whether on_lock_set_ must be called for `requests`. It is called for lock sets, but not for automatic locks.
   bool is_observed(const std::vector<LockRequest>& requests) const;
+  // Whether the conflicting token may have been left by a process that was killed before this process started.
   bool may_be_orphan(const LockConflict& conflict) const;
-  // The part of an attempt that follows the probe. Requires store_.
+  // The part of attempt() that follows LockStore::probe(): adds the locks to held_ and creates their tokens. store_
+  // must not be null.
   LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
-  // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
+  // Repeats attempt() until it succeeds, fails with an error, times out or is interrupted. `outcome` is the conflict
+  // that the first attempt has found, and `seen` is the value of changes_ before that attempt.
+  // If several threads wait for the same lock of another process, only one of them polls it often: the thread that has
+  // put the lock path into polled_. The others retry every 2 s, or as soon as that thread stops polling. If all of them
+  // polled often, they would use up the connections that the rest of this process needs.
   LockOutcome retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                           LockOutcome outcome, uint64_t seen);
-  // Removes this thread's entry `polled`, if any, from polled_, so that another waiter takes over.
+  // If this thread is polling the lock path `polled`, removes that path from polled_, so that another waiting thread
+  // takes over the polling.
   void stop_polling(std::optional<std::string>& polled) RAGFS_REQUIRES(mutex_);
-  // Each waits until the deadline, an interrupt, or its event: no lock in held_ conflicts any more; a thread of this
-  // process has released a lock since `seen`; no thread polls `lock_path` any more.
+  // The next three methods wait until the deadline, an interrupt, or the following event:
+  // - wait_for_local_holders(): no lock in held_ conflicts with `requests` any more.
+  // - wait_for_any_release(): a thread of this process has released a lock since changes_ had the value `seen`.
+  // - wait_for_poller(): no thread polls `lock_path` any more.
   void wait_for_local_holders(const std::vector<LockRequest>& requests, std::string_view owner, Deadline deadline)
       RAGFS_REQUIRES(mutex_);
   void wait_for_any_release(uint64_t seen, Deadline deadline) RAGFS_REQUIRES(mutex_);
@@ -215,11 +234,16 @@ class LockManager {
   Deadline renew_all();
   // Erases the parked lock sets that another process has adopted.
   Deadline erase_lost_handoffs();
-  // The local lock set that a handoff refers to; "" if there is none. Errors: as adopt().
+  // Returns the lease_ref of the lock set in this process that `handoff` refers to, or "" if the tokens must be adopted
+  // from the LockStore instead. Errors: as adopt().
+  // After a restart, OpenViking can deliver a job again together with a second job, to which the first had passed its
+  // lock set. Each job has its own handoff for the same locks. As in upstream (OpenViking's own module), both adoptions
+  // succeed: the result for the second handoff is "", and the two lock sets then share the tokens.
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
-  // adopt(), while no other thread adopts the same handoff.
+  // Does the work of adopt(), which has ensured that no other thread is adopting the same handoff.
   Result<LockSetRef> adopt_once(const LockHandoff& handoff);
-  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of it, in State::adopting.
+  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of the parked lock set, whose
+  // state is State::adopting.
   Result<LockSetRef> adopt_local(const std::string& lease_ref, const LockSet& source, const LockHandoff& handoff);
   // Takes over the tokens that another process has parked, and opens a lock set for them.
   Result<LockSetRef> adopt_remote(const LockHandoff& handoff);
@@ -228,7 +252,7 @@ class LockManager {
   // Registers a new lock set for locks that are already in held_.
   LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
                            std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
-  // The same for locks that were adopted.
+  // Like open_lock_set(), for adopted locks. First runs the cache refresh that on_lock_set_ returns.
   LockSetRef open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
                           std::vector<std::string> adoptions) RAGFS_EXCLUDES(mutex_);
   // Returns nullptr if the lock set is unknown, parked or busy.
@@ -253,11 +277,13 @@ class LockManager {
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
   OwnerLockTable held_ RAGFS_GUARDED_BY(mutex_);
   std::unordered_map<std::string, LockSet, TextHash, std::equal_to<>> lock_sets_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);    // see retry_until(); at most one lock path per waiter
+  // The lock paths that waiting threads are polling, at most one per thread; see retry_until().
+  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);
   std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the handoffs of the running adopt() calls
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
-  // Separate from the renewal, because it may wait for a lock file whose storage hangs.
+  // erase_lost_handoffs() has its own task, because it may have to wait for a lock file whose storage hangs, and that
+  // must not delay the renewal of other tokens.
   PeriodicTask cleanup_{"ragfs-locks", [this] { return erase_lost_handoffs(); }};
   PeriodicTask renewal_{"ragfs-locks", [this] { return renew_all(); }};
 };

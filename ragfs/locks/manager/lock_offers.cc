@@ -1,10 +1,12 @@
-// The methods of FileLockStore that keep the LockFileCache from trusting a token which another process can adopt.
+// The methods of FileLockStore that make the LockFileCache forget a token once another process can adopt it. The
+// invalidation log does not show an adoption, so the cache would otherwise keep reporting the token as ours.
 #include "ragfs/locks/manager/file_lock_store.h"
 #include "ragfs/locks/manager/held_lock_file.h"
 
 namespace ragfs {
 
-// An adopter can also take over the owner's nested locks; see create().
+// Forgets the tokens of all lock files of `owner`, not only those in the handoff, because an adopter can also take over
+// the owner's nested locks; see create().
 void FileLockStore::expect_adoption(const std::string& owner) {
   std::vector<std::string> names;
   {
@@ -12,7 +14,8 @@ void FileLockStore::expect_adoption(const std::string& owner) {
     for (const auto& [key, file] : files_) {
       if (file->owner == owner) names.push_back(file->name);
     }
-    // A handoff also names the files that are lost, and only the grants still have those.
+    // Collect the names from grants_ rather than from files_. A handoff also names the lock files that have been lost,
+    // and those are no longer in files_.
     for (auto at = first_grant_of(owner); at != grants_.end() && std::get<0>(at->first) == owner; ++at) {
       for (const Reference& reference : at->second) offered_names_[owner].insert(reference.file->name);
     }
@@ -20,7 +23,8 @@ void FileLockStore::expect_adoption(const std::string& owner) {
   for (const std::string& name : names) io_.forget_token(name);
 }
 
-// A handoff stays valid for as long as its files have tokens of its owner, even if those files were created anew.
+// An earlier handoff can adopt any token of its owner in the files that it names, even if such a file has been created
+// again since. The cache must therefore forget the new token too.
 Result<void> FileLockStore::create_file(const File& file, const LockToken& token, bool make_parents) {
   const auto is_offered = [&] {
     const MutexLock lock(mutex_);

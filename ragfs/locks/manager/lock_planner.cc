@@ -47,7 +47,8 @@ LockOutcome LockPlanner::choose_file(LockRequest& request) const {
   return std::nullopt;
 }
 
-// An outdated kind does no harm, because every search reads both of the files that can lock a path.
+// The cached kind of the path (file or directory) may be outdated. That does no harm, because it only selects which of
+// the path's two possible lock files is created, and every search reads both.
 bool LockPlanner::try_choose_file(LockRequest& request) const {
   if (!file_depends_on_kind(request)) return true;
   const auto kind = io_.last_known_kind(request.path);
@@ -56,9 +57,9 @@ bool LockPlanner::try_choose_file(LockRequest& request) const {
 }
 
 LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
-  std::vector<LockTarget> locked;            // some of their files are not chosen yet
-  std::vector<std::string> trees;            // those that are known to be directories
-  std::map<std::string_view, bool> parents;  // whether each exists
+  std::vector<LockTarget> locked;            // `file` stays empty in a target until the kind of its path is known
+  std::vector<std::string> trees;            // the paths of tree locks that are known to be directories
+  std::map<std::string_view, bool> parents;  // for each parent directory, whether it exists
   std::vector<std::function<LockOutcome()>> steps;
   for (LockRequest& request : requests) {
     LockTarget target{.path = request.path};
@@ -82,7 +83,8 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   const auto find_below = [&](const std::vector<std::string>& dirs) {
     return run_until_conflict(dirs.size(), threads, [&](size_t i) { return io_.find_below(dirs[i], owner); });
   };
-  // In this order, a waiter does not list a tree that is locked as a whole.
+  // Search at and above the paths first, and below them only if that finds no conflict. A waiting caller then does not
+  // list a whole tree on each poll while another holder has locked that tree.
   steps.emplace_back([&] {
     const LockOutcome above = io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove);
     return is_free(above) ? find_below(trees) : above;
@@ -106,7 +108,8 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   return find_below(other_trees);
 }
 
-// Another process may have mounted only the inner backend.
+// A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have mounted
+// only that inner backend, and could not see a lock file outside it.
 void LockPlanner::add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const {
   if (!request.tree) return;
   for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
@@ -171,8 +174,10 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
                   : io_.find_below(trees[i - 1]->path, owner);
   });
   if (!is_free(found)) return found;
-  // The search misses a tree lock whose file was just removed with its tree. Our files were removed before that one.
-  // If they still exist, the lock has therefore been held since the end of the search, and reads need not wait.
+  // Finally, check that our own lock files still exist. The search above misses another holder's tree lock if its lock
+  // file has just been removed together with the tree. But such a removal deletes our files before that lock file, so
+  // this check notices it. If our files still exist, we have held the lock since the end of the search, and
+  // `read_ahead` can therefore run in parallel with the check.
   return run_until_conflict(read_ahead ? 2 : 1, threads, [&](size_t i) {
     if (i == 0) return io_.check_created(targets, owner);
     read_ahead();
@@ -184,7 +189,8 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
 // mutation would have failed with it too. Two errors are unchanged for a lock set as well: `internal`, which already
 // has upstream's message, and `read_only`, so that the caller can recognize a read-only backend.
 Error LockPlanner::creation_error(const Error& error, const LockTarget& target) {
-  // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
+  // not_a_directory means that an ancestor is a file, so the lock file's directory does not exist. Report that as
+  // not_found, which is the documented error if LockRequest::make_parents is false.
   if (!target.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
   if (!target.of_lock_set || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) return error;
   if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};

@@ -5,8 +5,9 @@
 // processes race, at least one of them then finds a file of the other. The steps within each phase need no order, so
 // they run in parallel in an object store.
 //
-// The search before the creation (probe()) keeps a refused process from creating files in another holder's tree, where
-// they would block that holder's nested locks.
+// A process also searches before it creates its files (probe()). Without that search, a process whose request will be
+// refused would briefly create files in another holder's tree, and those files would block the locks that the holder
+// takes inside its tree.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,19 +27,23 @@ class LockPlanner {
   // `io` must outlive the object.
   explicit LockPlanner(LockFileIo& io) : io_(io) {}
 
-  // The number of threads for one phase of these locks.
+  // Returns how many threads should run the steps of one phase: kMaxLockThreads if any of the paths is on a backend
+  // with high latency, and 1 otherwise.
   size_t threads_for(std::span<const LockRequest> requests) const;
 
-  // Begins an attempt. Completes the `hints` of each request, and updates its `lock_path`.
+  // The first phase of an attempt: searches for conflicts before any lock file is created. Also fills in the `hints` of
+  // each request, and updates its `lock_path`.
   LockOutcome probe(std::span<LockRequest> requests, std::string_view owner) const;
 
-  // Returns the lock file of the path, if it is shared, and for a tree lock those of the shared mounts below it.
+  // Returns the lock files that `request` needs: one for its path if that path is in a shared mount, and for a tree
+  // lock also one for each shared mount below the path.
   Result<std::vector<LockTarget>> targets_of(const LockRequest& request) const;
-  // Creates the missing directory markers (lock_directories.h). Must precede the creation of all lock files, because a
-  // lock file makes the directories above it appear. Errors: also those of creation_error().
+  // Creates the missing directory markers (lock_directories.h). Call it before creating any lock file. In an object
+  // store, a lock file makes the directories above it appear to exist, so their markers would no longer be created.
+  // Errors: also those of creation_error().
   Result<void> make_directories(std::span<const LockTarget> targets, size_t threads) const;
-  // Searches for the conflicts of `targets`, whose files have been created. Then checks that these still exist.
-  // `read_ahead`, if set, runs together with that check.
+  // Searches for locks that conflict with `targets`, whose lock files have been created. Then checks that those lock
+  // files still exist. If `read_ahead` is set, it runs together with that check, in parallel if `threads` allows.
   LockOutcome confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
                       const std::function<void()>& read_ahead = {}) const;
 
@@ -48,7 +53,8 @@ class LockPlanner {
  private:
   // Finds out whether the path is a directory, if the name of its lock file depends on that.
   LockOutcome choose_file(LockRequest& request) const;
-  // The same without a request. Returns false if that is not possible.
+  // Like choose_file(), but uses only the cache and does not ask the backend. Returns false if the kind of the path is
+  // needed and not cached.
   bool try_choose_file(LockRequest& request) const;
   void add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const;
 

@@ -1,4 +1,5 @@
-// FileLockStore::Removal. docs/internals/locks.md explains why no other process can lock a tree during its removal.
+// Implements FileLockStore::Removal. docs/internals/locks.md explains why no other process can lock a tree while the
+// tree is being removed.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -35,13 +36,17 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
   return removal;
 }
 
-// Like any new lock file, the guard needs a search. A process that is listing a tree above could otherwise look for the
-// guard too early, and for the inner file too late. While we wait, it finds the inner file and withdraws its own.
+// After creating the guard, search for conflicts, as for any new lock file. Another process may be locking a tree above
+// the directory. Its listing could look for the guard before the guard exists, and for the lock file inside the
+// directory after that file is removed, and so miss our lock. Our search finds that process's lock file, and we wait.
+// Meanwhile, that process finds our lock file inside the directory and removes its own.
 Result<void> FileLockStore::Removal::guard(File& file) {
-  // A tree lock covers both kinds. `of_lock_set` lets a resumed job take over the guard of its earlier run.
+  // The guard is always a tree lock, because that covers an exact lock too. `of_lock_set` lets a resumed job take over
+  // the guard of its earlier run.
   LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true, .of_lock_set = true};
   if (!store_->is_shared(target.file)) return {};
-  const Deadline deadline = Deadline::in_ms(store_->io_.expire_ms() / 3);  // `file` is not renewed meanwhile
+  // Wait for at most a third of the expiry time, because `file` is not renewed during the wait.
+  const Deadline deadline = Deadline::in_ms(store_->io_.expire_ms() / 3);
   for (int attempt = 0; !deadline.expired() && !is_interrupted(); ++attempt) {
     pause_before_retry(attempt);
     if (file.guard == nullptr) {

@@ -1,5 +1,6 @@
-// LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls.
-// Thread-safety: values.
+// LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls. lock_manager.h defines the
+// terms lock set, owner, token and handoff.
+// Thread-safety: these are plain values without synchronization.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +13,7 @@
 
 namespace ragfs {
 
-// What the first step of an attempt has learned about a path, so that the later steps need not ask the backend again.
+// Facts about a path that LockStore::probe() has found, so that LockStore::acquire() need not ask the backend again.
 struct LockHints {
   std::optional<bool> is_directory;
   bool has_parent = false;  // the parent directory is known to exist
@@ -34,10 +35,12 @@ struct LockConflict {
   std::string lock_path;
   std::string owner;  // "" if unknown
   bool tree = false;
-  int64_t renewed_ns = 0;         // the time in its token; 0 if unknown
-  bool is_running = false;        // its holder is known to be running
-  bool has_kernel_locks = false;  // its storage would prove that its holder has exited
-  // Its token has not been renewed since before this process started, and is not long expired. Set by LockManager.
+  int64_t renewed_ns = 0;   // the time in its token; 0 if unknown
+  bool is_running = false;  // its holder is known to be running
+  // The lock file is on a local disk, where KernelLocks can prove that a holder has exited.
+  bool has_kernel_locks = false;
+  // True if the holder may have been killed before this process started: the token has not been renewed since then, and
+  // it is still valid or has expired only in the last 5 s. Set by LockManager; see lock_timeout.h.
   bool may_be_orphan = false;
 };
 

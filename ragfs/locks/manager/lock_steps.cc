@@ -10,7 +10,8 @@
 namespace ragfs {
 
 void run_lock_steps(size_t count, size_t max_threads, const std::function<void(size_t)>& step) {
-  // After an interrupt, only this thread has the grace period in which to release locks.
+  // After an interrupt, run all steps on this thread. Only this thread gets the grace period (interrupt.h) in which it
+  // can still release its locks.
   const size_t threads = has_noticed_interrupt() ? 1 : max_threads;
   parallel_for("ragfs-locks", count, threads, step);
 }

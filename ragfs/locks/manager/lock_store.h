@@ -1,9 +1,10 @@
 // LockStore: path locks that exclude other processes. LockManager calls it after excluding the threads of this
 // process.
 //
-// Each lock is a token (lock_token.h) in a lock file (FileLockStore) or in Redis (RedisLockStore). A token that is
-// not renewed within the expiry is stale, and any process may remove it. No method waits for a lock.
-// Exception: FileLockStore creates tokens only in shared mounts, whose backends other processes can reach.
+// Each lock is a token (lock_token.h) in a lock file (FileLockStore) or in Redis (RedisLockStore). The exception is
+// that FileLockStore creates no tokens in mounts that other processes cannot reach. A token that is not renewed within
+// the expiry time is stale, and any process may remove it. No method waits for a lock. lock_manager.h defines the terms
+// owner, lock set, handoff, park and adopt.
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
@@ -20,11 +21,14 @@
 
 namespace ragfs {
 
-// The two steps with which a new lock set makes the cache compare the locked files with the storage. The holder would
-// otherwise rewrite a cached file, and erase a change that a program without the invalidation log has made to it.
+// The two steps that make the cache revalidate the locked files when a lock set is created. Without them, the holder
+// could read an outdated cached copy of a file and write it back. That would erase a change by a program that does not
+// use the invalidation log.
 struct CacheRefresh {
-  std::function<void()> require_revalidation;  // requires a revalidation of the files; sends no request to the storage
-  std::function<void()> revalidate;            // does that revalidation ahead of the holder's reads
+  // Makes the cache revalidate the files before it serves them again. Sends no request to the backend.
+  std::function<void()> require_revalidation;
+  // Revalidates the files now, so that the holder's reads need not do it.
+  std::function<void()> revalidate;
 
   void run() const {
     require_revalidation();
@@ -35,7 +39,8 @@ struct CacheRefresh {
 class LockStore {
  public:
   using Requests = std::vector<LockRequest>;
-  // The tokens are parked in both cases.
+  // The result of park(). It tells LockManager whether to keep the locks in its table; the tokens are parked either
+  // way.
   enum class Parked : uint8_t {
     tokens_suffice,  // every lock has a renewed token, so the tokens alone exclude all other owners
     needs_table,     // LockManager must keep the locks in its in-memory table
@@ -43,23 +48,25 @@ class LockStore {
 
   virtual ~LockStore() = default;
 
-  // Gives the requests of one acquisition an ID, which tells them apart from equal requests of the same owner. An
-  // earlier grant that is lost thus stays lost, and a later one does not count as lost. adopt() calls it itself.
+  // Gives each request of one acquisition a unique `grant_id`, which distinguishes it from an equal request of the same
+  // owner. If an owner loses a lock and then locks the same path again, the first request therefore still counts as
+  // lost, and the second as held. adopt() calls this method itself.
   void begin_grant(Requests& requests) {
-    for (LockRequest& request : requests) request.grant_id = ++last_grant_id_;  // a batch may repeat a path
+    for (LockRequest& request : requests) request.grant_id = ++last_grant_id_;  // one ID each, as paths may repeat
   }
 
-  // Called before acquire(): returns a conflict that is visible without creating a token. LockManager polls a busy
-  // lock with it, because for acquire() it must first add the locks to its table, where they block other threads.
+  // Called before acquire(). Returns a conflict if one can be found without creating a token. LockManager polls a busy
+  // lock with this method rather than with acquire(), because before acquire() it must add the locks to its in-memory
+  // table, where they would block other threads.
   // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
   // locked path is currently a directory (lock_names.h). Errors: as acquire().
   virtual LockOutcome probe(Requests& /*requests*/, const std::string& /*owner*/) { return std::nullopt; }
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
-  // Like acquire(). If it succeeds, `refresh` has run after the last change by any previous holder that does not use
-  // the invalidation log. It may run on another thread, together with a request, and may therefore run despite a
-  // failure.
+  // Like acquire(), but also runs `refresh`. On success, `refresh` has run late enough to see every change by a
+  // previous holder that does not use the invalidation log. `refresh` may run on another thread, in parallel with a
+  // request of the acquisition, so it may also have run if the acquisition fails.
   virtual LockOutcome acquire_and_refresh(const Requests& requests, const std::string& owner,
                                           const CacheRefresh& refresh) {
     LockOutcome outcome = acquire(requests, owner);
@@ -79,24 +86,27 @@ class LockStore {
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
   // Slow renewals may continue in the background.
   virtual void renew_all(const Cancellation& stop) = 0;
-  // Ends those background renewals permanently, and waits for them.
+  // Permanently stops the renewals that renew_all() runs in the background, and waits until they have ended.
   virtual void cancel_renewals() {}
-  // Renews these tokens. One that cannot be confirmed counts as lost.
+  // Renews the tokens of `requests`. Returns `lost` unless every token is confirmed to be still held.
   virtual LockStatus renew(const Requests& requests, const std::string& owner) = 0;
   // Asks the storage whether the tokens are still valid; called before each mutation under a lock set. Errors: as
   // acquire().
   virtual Result<LockStatus> verify(const Requests& requests, const std::string& owner) = 0;
-  // The wall clock before the last successful renewal of the oldest token, or 0 if a token is known to be lost or
-  // released. INT64_MAX if the locks need no token. Does no I/O.
+  // Returns the wall clock time at which the last successful renewal began, for the token of `requests` that was
+  // renewed longest ago. Returns 0 if a token is known to be lost or released, and INT64_MAX if the locks need no
+  // token. Does no I/O.
   virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
   bool holds(const Requests& requests, const std::string& owner) const { return renewed_at_ns(requests, owner) != 0; }
 
-  // Another process is about to learn how to adopt locks of `owner`, which it can do even before park().
+  // Tells the store that a LockHandoff for locks of `owner` is about to be sent. From now on, another process may adopt
+  // the tokens, even before park() is called.
   virtual void expect_adoption(const std::string& /*owner*/) {}
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
   // until another process adopts them; holds() is false afterwards.
   virtual Parked park(const Requests& requests, const std::string& owner) = 0;
-  // Adopts tokens that this object parked. If one is lost, they stay parked. Errors: as acquire().
+  // Adopts tokens that this object has parked itself. If any of them is lost, all of them stay parked. Errors: as
+  // acquire().
   virtual Result<LockStatus> resume(const Requests& requests, const std::string& owner) = 0;
   // Stops renewing parked tokens without removing them. Called when they are lost or another process has adopted them,
   // and at shutdown, after which another process can still adopt them until they expire.

@@ -1,8 +1,10 @@
 // LockTimeout: the time until which one acquisition waits.
 //
-// That is the caller's timeout, with one exception. A killed process leaves its tokens until they expire, and
-// OpenViking resumes its jobs without waiting for their locks. An acquisition therefore also waits for a token that
-// may be an orphan (LockConflict::may_be_orphan). It never takes such a token before it expires.
+// Normally, an acquisition waits until the caller's timeout. There is one exception. The tokens of a killed process
+// remain until they expire, and after a restart OpenViking resumes that process's jobs without waiting for their locks,
+// so the jobs would fail. An acquisition therefore waits beyond its timeout for a token that may be an orphan, which
+// means that its process may have been killed (LockConflict::may_be_orphan). It never takes such a lock before the
+// token expires.
 // Thread-safety: a value.
 #pragma once
 
@@ -34,7 +36,9 @@ class LockTimeout {
   }
 
  private:
-  // Longer than any polling interval. It also lets the waiters that an orphan has gathered take their turns.
+  // Each conflict with a possible orphan extends the wait to this long from now. That is longer than any polling
+  // interval, so the wait lasts until the orphan expires. It also gives the other calls that have waited for the same
+  // orphan time to take and release the lock in turn.
   static constexpr int64_t kExtensionMs = 5'000;
 
   Deadline requested_;

@@ -55,8 +55,9 @@ HolderState state_of_adopter(std::string_view suffix) {
   std::from_chars(suffix.data(), suffix.data() + suffix.size(), pid);
   if (pid <= 0) return HolderState::unknown;
   if (has_exited(pid)) return HolderState::exited;
-  // A restarted container often gets the same namespace number and PID. Another start time does not prove an exit,
-  // because /proc may belong to another namespace.
+  // The process counts as running only if its start time matches too, because a restarted container often gets the same
+  // namespace number and PID. A different start time gives `unknown` rather than `exited`, because /proc may belong to
+  // another PID namespace.
   const uint64_t start = start_time_of(std::to_string(pid));
   const bool is_same_process = start != 0 && suffix.starts_with(fmt::format("{}-{}-", pid, start));
   return is_same_process ? HolderState::running : HolderState::unknown;

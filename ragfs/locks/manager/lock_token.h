@@ -11,11 +11,12 @@
 
 namespace ragfs {
 
-// On a local disk, the suffix of a token is one of these, followed by KernelLocks::name().
+// On a local disk, a token names its process with a suffix after the owner ID. That suffix is one of these two strings,
+// followed by KernelLocks::name().
 inline constexpr std::string_view kHolderMark = "~holder-";    // the process that acquired the lock
 inline constexpr std::string_view kAdopterMark = "~adopter-";  // a process that adopted it
 
-// What is proven about the process that a token names. A stopped process counts as running.
+// The proven state of the process that a token names. A suspended process (SIGSTOP) counts as running.
 enum class HolderState : uint8_t { unknown, running, exited };
 
 struct LockToken {
@@ -36,10 +37,12 @@ Result<LockToken> parse_lock_token(std::string_view text);
 // The last tenth of the token's lifetime is left for requests in transit, and for differences between clocks.
 Deadline usable_until(int64_t renewed_ns, int64_t expire_ms);
 
-// Returns a new "~SCOPE-PID-START-RANDOM", for storage without KernelLocks. A process that takes over ("adopts") a
-// handed-off lock set appends it to the owner of each token, so that no other process can adopt, renew or release that.
+// Returns a new suffix "~SCOPE-PID-START-RANDOM", which identifies this process on storage without KernelLocks. A
+// process that takes over ("adopts") a handed-off lock set appends the suffix to the owner in each token, so that no
+// other process can adopt, renew or release those tokens.
 std::string adopter_suffix();
-// The state of the process with that adopter_suffix(). It is unknown outside its PID namespace.
+// Returns the state of the process whose adopter_suffix() is `suffix`. The result is `unknown` if that process is in
+// another PID namespace.
 HolderState state_of_adopter(std::string_view suffix);
 
 }  // namespace ragfs

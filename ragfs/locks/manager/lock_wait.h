@@ -1,7 +1,8 @@
-// LockWait: tells the owner of a thread that the thread waits for a path lock.
+// LockWait: notifies the code that runs a thread, through an Observer, when that thread waits for a path lock.
 //
-// A server uses this to run other requests meanwhile. Otherwise the waiters of one lock could occupy all its threads.
-// Thread-safety: both objects stay on their thread.
+// A server uses the notification to run other requests meanwhile. Otherwise, the requests that wait for one lock could
+// occupy all of the server's threads.
+// Thread-safety: a LockWait and an Observer must each be used only on the thread that created them.
 #pragma once
 
 #include <functional>

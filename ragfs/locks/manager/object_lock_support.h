@@ -11,13 +11,14 @@ namespace ragfs {
 
 class ObjectLockSupport {
  public:
-  // Returns nothing if `path` is missing. Takes one round trip, whereas stat() needs two for anything but a file. It
-  // costs a file one more request than stat(). Errors: those of stat().
+  // Returns the kind of `path`, or nothing if it is missing. This always takes one round trip, whereas stat() needs two
+  // unless the path is a file. For a file, however, it sends one more request than stat(). Errors: those of stat().
   virtual Result<std::optional<FileKind>> kind_of(const Context& ctx, PathView path) const = 0;
   // Whether the store is known to enforce the condition of compare_and_remove(). A late or repeated request then cannot
   // remove another token. Sends no request.
   virtual bool enforces_removal_condition() const = 0;
-  // Like compare_and_remove(), for a caller that knows that the lock file holds `token`. It omits the GET if it can.
+  // Like compare_and_remove(), for a caller that already knows that the lock file holds `token`. Where possible, it
+  // omits the GET that would compare the file's content before the DELETE.
   virtual FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) = 0;
 
  protected:

@@ -39,7 +39,7 @@ std::optional<LockConflict> OwnerLockTable::lock_below(const std::string& dir, s
   const std::string prefix = dir == "/" ? "/" : dir + "/";
   for (auto at = entries_.lower_bound(prefix); at != entries_.end() && at->first.starts_with(prefix); ++at) {
     const auto& [path, entries] = *at;
-    if (!is_descendant(path, dir)) continue;  // the root has its own prefix
+    if (!is_descendant(path, dir)) continue;  // skips "/" itself, which matches the prefix "/"
     const auto other =
         std::find_if(entries.rbegin(), entries.rend(), [&](const Entry& entry) { return entry.owner != owner; });
     if (other != entries.rend()) return conflict_with(path, *other);

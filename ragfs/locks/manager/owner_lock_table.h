@@ -31,7 +31,7 @@ class OwnerLockTable {
   struct Entry {
     std::string owner;
     bool tree = false;
-    uint32_t count = 1;  // lock sets and operations of the owner that hold it
+    uint32_t count = 1;  // the number of the owner's lock sets and operations that hold this lock
     std::string lock_path;
   };
 

@@ -13,9 +13,9 @@ void RenewalQueue::add(Renewal renewal) {
     if (stop_.is_requested() || !unfinished_.insert(renewal.file).second) return;
     MountQueue& mount = mounts_[renewal.mount];
     mount.waiting.push_back(std::move(renewal));
-    if (mount.running + mount.waiting.size() > kMaxThreadsPerMount) return;  // one of the mount's threads takes it
+    if (mount.running + mount.waiting.size() > kMaxThreadsPerMount) return;  // a thread of this mount will run it later
   }
-  if (!pool_.wake()) work();  // no thread can be started, but the lock must not expire
+  if (!pool_.wake()) work();  // if no thread can be started, renew on this thread, so that the lock does not expire
 }
 
 std::optional<RenewalQueue::Renewal> RenewalQueue::take() {

@@ -1,6 +1,7 @@
-// RenewalQueue: runs the renewals of lock files so that one that hangs delays no other.
+// RenewalQueue: runs the renewals of lock files in parallel, so that a hanging renewal does not delay the others.
 //
-// Each renewal gets a thread, up to kMaxThreadsPerMount. A mount whose storage hangs cannot use up those of the others.
+// Each renewal gets its own thread, up to kMaxThreadsPerMount for each mount. Because the limit is per mount, a mount
+// whose storage hangs cannot use up the threads that other mounts need.
 // Bounds: at most one renewal per lock file is queued or running.
 // Thread-safety: all methods may be called from any thread. No mutex is held during a renewal.
 #pragma once
@@ -33,7 +34,8 @@ class RenewalQueue {
   void add(Renewal renewal);
   // Waits until all renewals have ended, the deadline, or an interrupt.
   void wait(Deadline deadline);
-  // Starts no further renewal, and waits for the running ones, which must watch stopping(). Final.
+  // Stops the queue permanently: starts no further renewal, and waits for the running ones. A running renewal must
+  // check stopping() and end early.
   void stop();
   bool stopping() const { return stop_.is_requested(); }
   const Cancellation& cancellation() const { return stop_; }

@@ -13,7 +13,7 @@ namespace {
 
 using redis::RespValue;
 
-// Longer than the timeout of a cache lookup, because a lock has no fallback.
+// This is longer than the timeout of a cache lookup. A failed lookup can read the backend instead, but a lock cannot.
 constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
@@ -227,7 +227,8 @@ LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string&
     return fail(ErrorCode::invalid_argument,
                 "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");
   }
-  // The script would replace a lost token of this owner, and its earlier grants would then count as held.
+  // First renew the tokens that this owner already holds for these paths, to find out whether any is lost. The acquire
+  // script would silently write such a token again, and the owner's earlier, lost locks would then count as held.
   if (const std::vector<Renewal> own = held_tokens(requests, owner); !own.empty()) {
     RAGFS_RETURN_IF_ERROR(renew_batch(own, "renew"));
   }
@@ -235,7 +236,7 @@ LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string&
   auto found = run_acquire(requests, owner, "acquire");
   while (found && *found && finish_release(**found)) found = run_acquire(requests, owner, "acquire");
   if (!found) {
-    release_later(paths_of(requests), owner);  // the script may have run
+    release_later(paths_of(requests), owner);  // the script may have written the tokens despite the error
     return found;
   }
   if (*found) return found;
@@ -309,7 +310,7 @@ bool RedisLockStore::drop(const std::vector<std::string>& paths, const std::stri
   for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
     const auto newest_us = run(drop_, paths, arguments);
     if (!newest_us || newest_us->integer == 0) return newest_us.has_value();
-    arguments.back() = std::to_string(newest_us->integer);  // the token was renewed
+    arguments.back() = std::to_string(newest_us->integer);  // the script kept a newer token, so retry with its time
   }
   return false;
 }
@@ -354,7 +355,7 @@ void RedisLockStore::retry_releases(const Cancellation& stop) {
     const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
     if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    // A later entry stays, because its token may have been younger than the minimum age.
+    // Keep an entry that was queued later for this path, because drop() may have skipped its token as too young.
     std::erase_if(pending_releases_, [&](const PendingRelease& other) {
       return other.path == pending.path && other.owner == pending.owner && other.since_ns <= pending.since_ns;
     });
@@ -380,12 +381,13 @@ Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::st
 
   for (size_t i = 0; i < batch.size(); ++i) {
     std::string token = results.items[2 * i].text.str();
-    // An earlier reply that reported a stale token may have been lost, so the local time counts too.
+    // Also treat the token as stale if our own clock says so. An earlier renewal may have found it stale, and the reply
+    // of that renewal may have been lost.
     const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
     const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
     if (was_stale) {
       const Requests renewed = {{batch[i].path, before[i].tree, {}}};
-      // After an error, the token is given up too. It then expires.
+      // Give up the token if a conflicting lock exists, and also if the search fails. In the second case, it expires.
       if (!is_free(drop_if_contested(renewed, batch[i].owner))) token.clear();
     }
     record_renewal(batch[i], before[i], std::move(token), start_ns);
@@ -399,7 +401,7 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
   for (size_t i = 0; i < batch.size(); ++i) {
     const Held* const held = find(batch[i].path, batch[i].owner);
     if (held == nullptr) continue;
-    // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+    // A parked token must be unchanged, because upstream adopts a token without changing its owner.
     if (held->parked == held->grants.size()) states[i].expected = held->token;
     states[i].tree = held->tree;
     states[i].renewed_ns = held->renewed_ns;
@@ -409,7 +411,7 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
 
 LockOutcome RedisLockStore::drop_if_contested(const Requests& requests, const std::string& owner) {
   LockOutcome conflict = run_acquire(requests, owner, "check");
-  if (conflict && *conflict) (void)drop(paths_of(requests), owner, 0);  // after a failure, they expire again
+  if (conflict && *conflict) (void)drop(paths_of(requests), owner, 0);  // if this fails, the tokens expire
   return conflict;
 }
 
@@ -420,12 +422,13 @@ void RedisLockStore::record_renewal(const Renewal& renewal, const BeforeRenewal&
   if (held == nullptr) return;
   if (!token.empty()) {
     held->renewed_ns = std::max(held->renewed_ns, start_ns);
-    // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
+    // Keep the token with the later time, because the replies of concurrent renewals arrive in any order. The times
+    // have equal numbers of digits, so they can be compared as text.
     const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
     if (time_of(token) > time_of(held->token)) held->token = std::move(token);
     return;
   }
-  // The token is lost, unless another thread has changed it meanwhile.
+  // Redis has reported the token as lost. Ignore that if another thread has renewed or rewritten it meanwhile.
   if (held->renewed_ns > start_ns) return;
   if (!before.expected.empty() && before.expected != held->token) return;
   held_.erase(renewal.path);
@@ -470,7 +473,8 @@ void RedisLockStore::finish_parking(const Requests& requests, const std::string&
 }
 
 LockStore::Parked RedisLockStore::park(const Requests& requests, const std::string& owner) {
-  // An offer would let another process take a token from a job that is still running here.
+  // Do not offer a token that another job of this process still uses, because another process could then adopt it and
+  // take the lock from that job.
   const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
   const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park") == LockStatus::held;
   {

@@ -1,10 +1,11 @@
 // RedisLockStore: keeps path locks as tokens in Redis. The setting `pathlock.provider: cache` selects it.
 //
-// The layout is that of upstream RAGFS (docs/internals/formats.md), so the two exclude each other. Each account below
-// /local has one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One
+// The layout is that of upstream, OpenViking's own module (docs/internals/formats.md), so upstream and RAGFS exclude
+// each other. Each account below /local has one Redis hash, and all other paths share one more. In a hash, the field is
+// the locked path, and the value is the token `owner:time in ns:E|T` (E for an exact lock, T for a tree lock). One
 // script acquires a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/`
-// or `/local` would span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the
-// token expires.
+// or `/local` would span several hashes and is rejected. A failed release is queued and retried. If the queue already
+// has kMaxPendingReleases entries, the token is left to expire.
 //
 // A handoff passes a lock set to another thread or process. The owner ID stays the same, so an adopter appends its
 // suffix `~ID`, which is random per RedisLockStore. The owner field of a token changes as follows:
@@ -56,7 +57,7 @@ class RedisLockStore final : public LockStore {
  private:
   struct Held {
     std::string owner;
-    std::set<uint64_t> grants;  // references: the LockRequest::grant_id of those that are not yet released
+    std::set<uint64_t> grants;  // the grant_id of each unreleased request (a "reference") that uses the token
     bool tree = false;          // kind T, which locks the subtree; otherwise kind E (exact)
     int64_t renewed_ns = 0;     // wall clock before the last successful renewal
     uint32_t parked = 0;        // the number of references that wait for adoption
@@ -68,7 +69,7 @@ class RedisLockStore final : public LockStore {
   };
   // A token's state before its renewal was sent. The defaults are for a token that is no longer held.
   struct BeforeRenewal {
-    std::string expected;  // the token that Redis must have; "" = any of the owner
+    std::string expected;  // the token that Redis must have; "" accepts any token of the owner
     bool tree = false;
     int64_t renewed_ns = INT64_MAX;
   };
@@ -88,16 +89,17 @@ class RedisLockStore final : public LockStore {
   // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   std::vector<BeforeRenewal> states_before(std::span<const Renewal> batch);
-  // For tokens that were renewed although they may have been stale: upstream can have taken a conflicting lock without
-  // removing them. Removes them if there is such a lock, and returns it.
+  // Call this after renewing or adopting tokens that may have been stale, because upstream can take a conflicting lock
+  // without removing a stale token. If there is such a lock, removes our tokens and returns the conflict.
   LockOutcome drop_if_contested(const Requests& requests, const std::string& owner);
   // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
   void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
   // Renews the tokens of one owner. The result is `held` only if all of them are.
   Result<LockStatus> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
-  // The held tokens of `requests` that have exactly `users` references that are not parked.
+  // Returns the held tokens of `requests` for which the number of references that are not parked is exactly `users`.
   std::vector<Renewal> tokens_with_users(const Requests& requests, const std::string& owner, uint32_t users);
-  // Offers the tokens that have only parked references left.
+  // Offers a token of `requests` for adoption, by removing this store's suffix, if all its remaining references are
+  // parked.
   void finish_parking(const Requests& requests, const std::string& owner);
   // Adds a reference to a token that Redis confirmed after `start_ns`.
   Held& attach(const LockRequest& request, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
@@ -108,12 +110,13 @@ class RedisLockStore final : public LockStore {
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Returns nullptr if the token that was granted to `request` is lost, even if the owner has a newer one.
   Held* find_granted(const LockRequest& request, const std::string& owner) RAGFS_REQUIRES(mutex_);
-  // Removes the tokens of `owner` that are at least `min_age_ms` old, so that a retried release keeps a token that the
-  // owner has acquired since. Returns false if Redis is unreachable.
+  // Removes the tokens of `owner` that are at least `min_age_ms` old. A retried release uses the minimum age to keep a
+  // token that the owner has acquired again since the first attempt. Returns false if the tokens may remain, for
+  // example because Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
   // Queues the tokens for retry_releases(). A token that does not fit in the queue is left to expire.
   void release_later(const std::vector<std::string>& paths, const std::string& owner);
-  // Removes an entry of release_later(). Returns whether there was one.
+  // Removes the entries that release_later() has queued for this path and owner. Returns whether there were any.
   bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the conflicting token if it was passed to release_later(). Returns whether it did.
   bool finish_release(const LockConflict& conflict);
@@ -131,7 +134,9 @@ class RedisLockStore final : public LockStore {
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
   std::atomic<uint64_t> stale_removed_{0};
-  std::atomic<int64_t> server_time_us_{0};  // of a recent token, so it is never ahead of the server's clock
+  // The server's time in a recently acquired token. It is never ahead of the server's clock; kDropScript needs such a
+  // time.
+  std::atomic<int64_t> server_time_us_{0};
 };
 
 }  // namespace ragfs
