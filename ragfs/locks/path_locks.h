@@ -3,9 +3,9 @@
 // Owns the LockManager and the LockStore of the configured provider. A child of fork() gets new ones, without the
 // parent's lock sets. The cache's per-path mutation lock is separate and is always taken as well.
 //
-// hold() first takes the locks in a PathLockTable, which serves conflicting mutations in arrival order and does not
-// allocate memory. It then takes them in the LockManager too, which excludes lock sets and other processes. It skips
-// the LockManager if there is no LockStore and manager() was never called, because no lock set can exist then.
+// hold() first takes the locks in a PathLockTable, which serves conflicting mutations in arrival order and normally
+// allocates no memory. It then takes them in the LockManager too, which excludes lock sets and other processes. It
+// skips the LockManager if there is no LockStore and manager() was never called, because no lock set can exist then.
 // "Provider" here is the setting pathlock.provider (`memory`, `filesystem` or `cache`), not a cache provider.
 // Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once

@@ -3,9 +3,9 @@
 // A failed release leaves such a token, and so does a creation with an unknown outcome. In an object store, a delayed
 // PUT can also create a lock file again after its release. Only this process knows that these tokens hold no lock. It
 // may remove them at once, whereas other processes must wait until they expire. If the store enforces conditional
-// DELETEs, a background task therefore looks for these tokens and removes them, for as long as a delayed request can
-// still arrive.
-// Bounds: each table has at most kMaxEntries entries. A token that does not fit expires as usual.
+// DELETEs, a background task therefore looks for these tokens and removes them, during the 12 s in which a delayed
+// request is expected.
+// Bounds: each table has at most kMaxEntries entries. A token without an entry expires as usual.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -61,7 +61,8 @@ LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const st
   // failing, the process that has the first file retries, while the other process removes its files.
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
   for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
-    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // removes stale lock files
+    // The file that was in the way may be stale, in which case this search removes it, or may already be released.
+    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);
     if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
   return outcome;
@@ -354,7 +355,8 @@ LockStatus FileLockStore::confirm(File& file, Written written) {
     // another process has just removed it as stale, and a process that has seen it absent would not read it again
     // (KnownLockFiles). A file that restore() has created is already in the log.
     const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
-    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // or the search failed
+    // An error in the search loses the lock, just as a conflict does.
+    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {
       (void)io_.remove(file.name, file.stored);
       return lose(file);
     }

@@ -245,7 +245,7 @@ class FileLockStore final : public LockStore {
   const int64_t opened_ns_ = Clock::system().wall_ns();
   mutable Mutex mutex_;
   CondVar idle_;  // notified when an Exclusive ends
-  // The sizes of files_ and grants_ are bounded by the number of locks that LockManager has granted.
+  // files_ and grants_ need no limit of their own, because they grow only with the locks that LockManager grants.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
   // For each owner, the lock files that a handoff may name; see expect_adoption(). An owner's entry is erased with its

@@ -20,13 +20,14 @@
 //
 // A "stand-in" holds the lock while the lock file is displaced or deleted. It is either a guard, which is a second lock
 // file beside the removed directory, or a substitute, which is a kernel lock on a full disk. Only the lock of the
-// removed directory itself gets a guard, and not if that directory is the root of a mount.
+// removed directory itself gets a guard, and not if that directory is the root of a mount. A lock deeper in the removed
+// tree is therefore displaced without a stand-in.
 // A handoff does not change the state. It only counts references as parked, and the file is renewed as before until an
 // adopter changes its token.
 //
-// Thread-safety: the const members, state() and the methods under "Times" may be used from any thread. For everything
-// else, the caller must hold the file's Exclusive (see below), or the store's mutex while no thread holds that
-// Exclusive.
+// Thread-safety: the const data members, state() and the methods under "Times" may be used from any thread. For
+// everything else, the caller must hold the file's Exclusive (see below), or the store's mutex while no thread holds
+// that Exclusive.
 #pragma once
 
 #include <atomic>

@@ -16,8 +16,8 @@
 namespace ragfs {
 namespace {
 
-// The bytes that this file locks start at 5 * 2^60, because the cache locks the offsets below 2^62 for its own
-// purposes.
+// KernelLocks uses the offsets from 5 * 2^60 up to 7 * 2^60. They do not overlap the offsets below 2^62, which the
+// cache uses for its presence locks.
 constexpr off_t kRangeBytes = off_t{1} << 60;
 constexpr off_t kFirstProcessByte = 5 * kRangeBytes;
 constexpr off_t kFirstSubstituteByte = 6 * kRangeBytes;

@@ -24,12 +24,14 @@ namespace {
 // Upstream leaves a lock file empty for a moment before it writes the token. A file that stays empty for longer than
 // this was left by a crash, and is stale.
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
-// A lock file whose modification time is further in the future than this is stale: no running holder has written it.
+// If a lock file has no valid token, or the token's time is in the future, the file's modification time is used
+// instead. If the modification time is further ahead than this, no running holder has written the file. Such a file
+// counts as stale, because it would otherwise never expire.
 constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // The maximum number of pages in one recursive listing. The directories that it does not reach are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
-// The number of lock files that one call reads. It equals the default of S3Config::max_parallel, because a larger batch
-// would take several round trips.
+// The maximum number of lock files that one call reads from a backend with high latency. It equals the default of
+// S3Config::max_parallel, because a larger batch would take several round trips.
 constexpr size_t kLockFilesPerBatch = 16;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
@@ -633,7 +635,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   const auto location = removed ? std::nullopt : locate(file);
   if (removed) retire(file, stored);
   if (!location) return removed;
-  // Do not abandon the token if a late DELETE could remove the next holder's file; see the comment in the header.
+  // Do not abandon the token if a late DELETE could remove the next holder's file; see remove() in the header.
   const bool must_expire = removed.error().flags.may_apply_late &&
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();

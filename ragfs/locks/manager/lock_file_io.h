@@ -94,7 +94,7 @@ class LockFileIo {
 
   // Searches for a lock of another owner on the path of a target, or for a tree lock of another owner on an ancestor of
   // that path. Reads each lock file once. Skips the targets' own files if they have been created, because
-  // check_created() reads those.
+  // check_created() reads those. Also skips the file of a target with `is_presumed_absent`.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
   // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
@@ -136,7 +136,7 @@ class LockFileIo {
   // again at once, and the late DELETE would remove the new file.
   Result<Update> remove(const std::string& file, LockToken stored);
   // Records that `token` no longer holds the lock of `file`. If a delayed PUT writes that token to the file again, this
-  // process treats it as stale at once.
+  // process treats it as stale at once. Does nothing unless the backend has high latency.
   void retire(const std::string& file, const LockToken& token);
   // Ends the background removal of abandoned tokens permanently.
   void stop_watching() { abandoned_.stop(); }
@@ -194,7 +194,8 @@ class LockFileIo {
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
   // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
   // other's new token. Unless the storage enforces that condition, this method therefore first replaces `text` with a
-  // temporary token of the kind `tree`. That conditional write selects the one process that may delete.
+  // temporary token, which is a tree lock if `tree` is true. That conditional write selects the one process that may
+  // delete.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
   // Call this after a request for `file` that may still be applied later. A background task then removes the file if an

@@ -216,7 +216,8 @@ LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockReques
     if (is_local) {
       wait_for_local_holders(requests, owner, deadline);
     } else if (polled) {
-      // Also wake up after a release in this process, because the token that was found may be one of its own.
+      // Also wake up after a release in this process, because the conflicting token may have belonged to another thread
+      // of this process.
       wait_for_any_release(seen, Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
     } else {
       wait_for_poller(lock_path, Deadline::earlier(deadline, Deadline::in_ms(kSharedPollIntervalMs)));
@@ -446,7 +447,7 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
     if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
       return handoff_error(handoff, "was already adopted");
     }
-    // This is a different handoff for the same locks, so it gets its own lock set; see the comment in the header.
+    // This is a different handoff for the same locks, so it gets its own lock set; see find_handoff() in the header.
     return std::string();
   }
   // Only a handoff without a lease_ref may adopt a lock set that was not handed off; see adopt().
@@ -521,7 +522,9 @@ Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
   const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
     if (renewal_.stopping()) return true;
     const MutexLock lock(mutex_);
-    return held_.conflict(locks, handoff.owner_id).has_value();  // only a different local owner ends the wait
+    // Give up if another owner in this process has the locks. Another job of the same owner is no obstacle, because
+    // the two jobs share the tokens.
+    return held_.conflict(locks, handoff.owner_id).has_value();
   });
   RAGFS_RETURN_IF_ERROR(adopted);
   if (!*adopted) return no_longer_owned(handoff);

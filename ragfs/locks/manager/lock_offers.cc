@@ -14,8 +14,8 @@ void FileLockStore::expect_adoption(const std::string& owner) {
     for (const auto& [key, file] : files_) {
       if (file->owner == owner) names.push_back(file->name);
     }
-    // Collect the names from grants_ rather than from files_. A handoff also names the lock files that have been lost,
-    // and those are no longer in files_.
+    // Fill offered_names_ from grants_ rather than from files_. A handoff also names the lock files that have been
+    // lost, and those are no longer in files_.
     for (auto at = first_grant_of(owner); at != grants_.end() && std::get<0>(at->first) == owner; ++at) {
       for (const Reference& reference : at->second) offered_names_[owner].insert(reference.file->name);
     }

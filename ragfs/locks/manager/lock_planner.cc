@@ -57,7 +57,7 @@ bool LockPlanner::try_choose_file(LockRequest& request) const {
 }
 
 LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
-  std::vector<LockTarget> locked;            // `file` stays empty in a target until the kind of its path is known
+  std::vector<LockTarget> locked;            // a target's `file` is empty if try_choose_file() could not choose it
   std::vector<std::string> trees;            // the paths of tree locks that are known to be directories
   std::map<std::string_view, bool> parents;  // for each parent directory, whether it exists
   std::vector<std::function<LockOutcome()>> steps;

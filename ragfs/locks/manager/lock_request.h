@@ -40,7 +40,8 @@ struct LockConflict {
   // The lock file is on a local disk, where KernelLocks can prove that a holder has exited.
   bool has_kernel_locks = false;
   // True if the holder may have been killed before this process started: the token has not been renewed since then, and
-  // it is still valid or has expired only in the last 5 s. Set by LockManager; see lock_timeout.h.
+  // it is still valid or has expired only in the last 5 s. Always false with `is_running` or `has_kernel_locks`. Set by
+  // LockManager; see lock_timeout.h.
   bool may_be_orphan = false;
 };
 

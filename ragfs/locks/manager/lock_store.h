@@ -27,7 +27,7 @@ namespace ragfs {
 struct CacheRefresh {
   // Makes the cache revalidate the files before it serves them again. Sends no request to the backend.
   std::function<void()> require_revalidation;
-  // Revalidates the files now, so that the holder's reads need not do it.
+  // Revalidates the files ahead of the holder's reads. It may leave that work to the reads, as it does for one file.
   std::function<void()> revalidate;
 
   void run() const {

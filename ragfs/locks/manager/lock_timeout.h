@@ -36,9 +36,9 @@ class LockTimeout {
   }
 
  private:
-  // Each conflict with a possible orphan extends the wait to this long from now. That is longer than any polling
-  // interval, so the wait lasts until the orphan expires. It also gives the other calls that have waited for the same
-  // orphan time to take and release the lock in turn.
+  // After each conflict with a possible orphan, the acquisition keeps waiting for at least this long. That is longer
+  // than any polling interval, so the wait lasts until the orphan expires. It also gives the other calls that have
+  // waited for the same orphan time to take and release the lock in turn.
   static constexpr int64_t kExtensionMs = 5'000;
 
   Deadline requested_;

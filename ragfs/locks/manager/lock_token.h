@@ -11,8 +11,8 @@
 
 namespace ragfs {
 
-// On a local disk, a token names its process with a suffix after the owner ID. That suffix is one of these two strings,
-// followed by KernelLocks::name().
+// On a local disk, a token names its process with a suffix after the owner ID, except while it is offered for adoption.
+// That suffix is one of these two strings, followed by KernelLocks::name().
 inline constexpr std::string_view kHolderMark = "~holder-";    // the process that acquired the lock
 inline constexpr std::string_view kAdopterMark = "~adopter-";  // a process that adopted it
 

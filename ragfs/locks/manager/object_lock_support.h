@@ -11,8 +11,8 @@ namespace ragfs {
 
 class ObjectLockSupport {
  public:
-  // Returns the kind of `path`, or nothing if it is missing. This always takes one round trip, whereas stat() needs two
-  // unless the path is a file. For a file, however, it sends one more request than stat(). Errors: those of stat().
+  // Returns the kind of `path`, or nothing if it is missing. This normally takes one round trip, whereas stat() needs
+  // two unless the path is a file. For a file, however, it sends one more request than stat(). Errors: those of stat().
   virtual Result<std::optional<FileKind>> kind_of(const Context& ctx, PathView path) const = 0;
   // Whether the store is known to enforce the condition of compare_and_remove(). A late or repeated request then cannot
   // remove another token. Sends no request.

@@ -401,7 +401,8 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
   for (size_t i = 0; i < batch.size(); ++i) {
     const Held* const held = find(batch[i].path, batch[i].owner);
     if (held == nullptr) continue;
-    // A parked token must be unchanged, because upstream adopts a token without changing its owner.
+    // If all references are parked, treat any change to the token as an adoption, because upstream adopts a token
+    // without changing its owner.
     if (held->parked == held->grants.size()) states[i].expected = held->token;
     states[i].tree = held->tree;
     states[i].renewed_ns = held->renewed_ns;
@@ -428,7 +429,7 @@ void RedisLockStore::record_renewal(const Renewal& renewal, const BeforeRenewal&
     if (time_of(token) > time_of(held->token)) held->token = std::move(token);
     return;
   }
-  // Redis has reported the token as lost. Ignore that if another thread has renewed or rewritten it meanwhile.
+  // This renewal has found the token lost. Ignore that if another thread has renewed or rewritten the token meanwhile.
   if (held->renewed_ns > start_ns) return;
   if (!before.expected.empty() && before.expected != held->token) return;
   held_.erase(renewal.path);

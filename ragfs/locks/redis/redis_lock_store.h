@@ -134,8 +134,8 @@ class RedisLockStore final : public LockStore {
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
   std::atomic<uint64_t> stale_removed_{0};
-  // The server's time in a recently acquired token. It is never ahead of the server's clock; kDropScript needs such a
-  // time.
+  // The server's time in a recently acquired token. drop() passes it to kDropScript, which keeps newer tokens. It is
+  // never ahead of the server's clock, so a delayed copy of that request cannot remove a token that was acquired later.
   std::atomic<int64_t> server_time_us_{0};
 };
 
