@@ -69,8 +69,9 @@ void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
   if (stored_.state() == StoredFile::State::superseded) return;
   if (!meta.version.empty() && meta.size != saved_bytes_) return stored_.on_superseded();
   Fingerprint written{.size = saved_bytes_};
-  // Compute the hash of the new version only if all of its data is on this host, because it would otherwise need a
-  // download. Skip it for a large file too, unless the reply has no version by which to recognize the file.
+  // Compute the hash of the new version only if all of its data is on this host, because hashing would otherwise need a
+  // download. Do not hash a large file either, except when the backend's reply has no version, so that the hash is
+  // needed to recognize the file.
   const bool is_at_hand = stored_.is_pinned() || contents_.is_all_staged();
   if (is_at_hand && (saved_bytes_ <= kMaxPinnedBytes || meta.version.empty())) {
     const Result<uint64_t> hash = hash_of(contents_.source(path, saved_bytes_));
@@ -102,8 +103,8 @@ Result<void> Appender::check_outcome(PathView path) {
   }
 
   const bool has_equal_data = tail && tail->data.view().starts_with(request.data.view());
-  // An earlier call may have reported this request with the hint that the file is created again. That hint is wrong if
-  // the path now has other data, so report the request again.
+  // An earlier call may have logged this request's unknown outcome, and told the user that the file will be created
+  // again. That advice is wrong if the path now has other data, so log the request again.
   if (!has_equal_data) request.is_reported = false;
   report_unknown(path,
                  has_equal_data
@@ -123,7 +124,8 @@ Result<void> Appender::check_outcome(PathView path) {
 
 bool Appender::is_unchanged(const Request& request, const FileInfo& now) const {
   if (request.method == Method::create || now.size != request.stored.size) return false;
-  // A new version also counts as unchanged if this mount has caused it, by a change of the file's attributes.
+  // The stored file also counts as unchanged if it has a new version only because this mount has changed its
+  // attributes.
   const bool is_own_version = stored_.expects_change() || is_same_version(stored_.info(), now);
   return is_same_version(request.stored, now) || is_own_version;
 }

@@ -30,22 +30,22 @@ class Appender {
   Appender(ExportedTree& tree, StoredFile& stored, const FileContents& contents, MountMonitor& monitor)
       : tree_(tree), stored_(stored), contents_(contents), monitor_(monitor) {}
 
-  // Declares that the storage has all of the present contents.
+  // Declares that the backend already has all of the file's present contents, so that no data is left to append.
   void reset();
-  // The offset in the contents at which the pending data begins.
+  // The offset in the file at which the appended data that is not uploaded yet begins.
   uint64_t saved_bytes() const { return saved_bytes_; }
   bool is_done() const { return saved_bytes_ >= contents_.size() && stored_.state() != StoredFile::State::absent; }
   bool is_in_doubt() const { return in_doubt_.has_value(); }
   uint64_t unknown_outcomes() const { return unknown_outcomes_; }
 
-  // Finds out what happened to the request that got no clear answer; see the top of this file. While is_in_doubt() is
-  // true, call this before upload_part(). Errors: those of the storage.
+  // Reads the stored file to find out whether the last append request, which got no clear answer, was applied. While
+  // is_in_doubt() is true, call this before upload_part(). Errors: those of the backend.
   Result<void> check_outcome(PathView path);
-  // Uploads the next part. Until another writer is known to have changed the stored file
-  // (StoredFile::State::superseded), the append is conditional on the known version, so that the kernel's cached pages
-  // still equal the stored file.
-  // Errors: stale_handle, not_found or already_exists if that condition fails. Once the file is superseded, a race with
-  // another writer gives would_block instead, so that the caller retries. Also any error of the storage.
+  // Uploads the next part of the appended data. The append is normally conditional on the stored version that this
+  // mount knows, so that the kernel's cached pages still equal the stored file. That condition is dropped once another
+  // writer is known to have changed the file (StoredFile::State::superseded).
+  // Errors: stale_handle, not_found or already_exists if the condition fails. After another writer's change is known, a
+  // race with a writer gives would_block instead, so that the caller retries. Also any error of the backend.
   Result<void> upload_part(PathView path);
 
  private:

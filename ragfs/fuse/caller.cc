@@ -67,7 +67,8 @@ bool can_write_file(pid_t thread, const std::string& fdinfo, dev_t device, uint6
 
 bool proc_shows_callers() { return read_proc("/proc/self/status").contains(fmt::format("\nNSpid:\t{}\n", ::getpid())); }
 
-// This also detects a killed process that is already closing its files, because the fatal signal stays pending then.
+// Looks in /proc for a pending signal that kills `thread`. This also detects a killed process that is already closing
+// its files, because the fatal signal stays pending then.
 FatalSignal fatal_signal_of(pid_t thread) {
   const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
   if (!status.contains("\nSigCgt:")) return FatalSignal::unknown;

@@ -22,7 +22,7 @@ inline Access access_of(int flags) {
   return (flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY ? Access::read : Access::write;
 }
 
-using WriterId = uint64_t;  // see writers.h
+using WriterId = uint64_t;  // identifies one open(2) for writing; see writers.h
 inline constexpr WriterId kNoWriter = 0;
 
 struct Descriptor {
@@ -57,8 +57,9 @@ class Descriptors {
   // Call this if the kernel's cached pages may differ from the file. The next open then makes the kernel drop them.
   void suspect_pages() { pages_ = Pages::suspect; }
 
-  // A reservation means that a lookup by `thread` has read the file's data for the open that follows it. The File keeps
-  // that data until the open arrives; see Resolver::on_open().
+  // When the kernel repeats an open that failed with ESTALE, its lookup reads the file's data in advance, so that the
+  // second open cannot fail in the same way. A *reservation* records that the File must keep this data until the open
+  // by `thread` arrives; see Resolver::on_open().
   bool has_reservations() const { return !reserved_for_.empty(); }
   void reserve(pid_t thread) {
     if (std::ranges::count(reserved_for_, thread) == 0) reserved_for_.push_back(thread);

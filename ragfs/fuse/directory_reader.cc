@@ -51,8 +51,8 @@ Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id, PathLockKind::shared));
   if (node.is_unlinked) return std::make_shared<const std::vector<DirectoryEntry>>();
   const PathView path = node.path;
-  // Collect the nodes that exist only in this mount before listing the storage. A new file that is uploaded between the
-  // two steps is then in at least one of the two results.
+  // Collect the new files and directories that the backend does not have yet, and only then list the backend. A new
+  // file that is uploaded between the two steps is then in at least one of the two results.
   const std::vector<Node> unstored = nodes_.unstored_within(path);
   Result<std::vector<FileInfo>> listing = list(path);
   if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::not_found, path);

@@ -35,9 +35,9 @@ class DirectoryReader {
   // Opens the directory, and returns a handle for read() and close().
   // Errors: those of Resolver::describe() if the directory is gone.
   Result<uint64_t> open(NodeId id);
-  // Returns the snapshot, which includes "." and "..". Every read `from_start` except the handle's first read takes a
-  // new snapshot, as rewinddir() requires.
-  // Errors: not_found if the directory is gone, which readdir() takes for the end of the listing.
+  // Returns the open directory's snapshot: a copy of its listing, which includes "." and "..". If `from_start` is true
+  // and the handle has been read before, this takes a new snapshot, as rewinddir() requires.
+  // Errors: not_found if the directory is gone; readdir() treats that error as the end of the listing.
   Result<Snapshot> read(NodeId id, uint64_t handle, bool from_start);
   void close(uint64_t handle);
 
@@ -53,7 +53,8 @@ class DirectoryReader {
 
   Result<Snapshot> take_snapshot(NodeId id);
   Result<std::vector<FileInfo>> list(PathView path);
-  // Sets how long `path` counts as recently listed, and returns whether it did before.
+  // Records that the directory `path` counts as recently listed until the time `until`. Returns whether it counted as
+  // recently listed before this call.
   bool exchange_recent(PathView path, Deadline until);
   void prefetch_below(PathView path);
 

@@ -147,15 +147,15 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
 Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
   constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // long, because an object store copies each file of a directory
   if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
-    // A backend with flat keys does not replace the target of a rename, so remove the target first. No reader can see
-    // that the target is briefly missing, because the backend's data is private to this process and both paths are
-    // locked.
+    // A backend with the directory model `flat_keys`, a plain key-value store, does not replace the target of a rename,
+    // so remove the target first. No reader can see that the target is briefly missing, because the backend's data is
+    // private to this process and both paths are locked.
     if (tree_.traits(to).directories == DirectoryModel::flat_keys) (void)tree_.fs().remove(call_context(), to);
     return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);
-  // An encrypted mount refuses to move a non-empty directory to another account, because its files are encrypted for
-  // their present account. Return EXDEV, which makes `mv` copy the files instead.
+  // An encrypted mount refuses to move a non-empty directory to another OpenViking account, because its files are
+  // encrypted for their present account. Return EXDEV, which makes `mv` copy the files instead.
   if (failed_with(moved, ErrorCode::invalid_operation) && moved.error().sys_errno != ENOLCK &&
       tree_.traits(from).costs.reads_whole) {
     return refuse(EXDEV);

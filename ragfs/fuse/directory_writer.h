@@ -19,8 +19,8 @@ class DirectoryWriter {
   DirectoryWriter(const FileServices& services, NodeTable& nodes, Resolver& resolver)
       : services_(services), tree_(services.tree), nodes_(nodes), resolver_(resolver) {}
 
-  // create() and mkdir() return the new node with one reference. create() also opens the file, with the `flags` of
-  // open(2).
+  // create() and mkdir() return the new file or directory as a node of the NodeTable, with a reference count of one.
+  // create() also opens the file, with the `flags` of open(2).
   Result<CreatedFile> create(Name name, int flags, uint32_t mode);
   Result<NodeInfo> mkdir(Name name, uint32_t mode);
   Result<void> remove(Name name, bool is_directory);

@@ -77,8 +77,8 @@ const LocalRoot* ExportedTree::local_root_of(PathView path) const {
   return nullptr;
 }
 
-// The target is not checked, and may be outside the tree. That is safe, because the kernel, and not this process,
-// follows the link, with the permissions of the calling program.
+// The symlink's target is returned unchecked, and may be outside the mounted tree. That is safe, because the kernel,
+// and not this process, follows the link, with the permissions of the calling program.
 Result<std::string> ExportedTree::read_link(PathView path) {
   const LocalRoot* const root = local_root_of(path);
   if (root == nullptr) return refuse(EPERM);
@@ -101,8 +101,8 @@ Result<std::string> ExportedTree::read_link(PathView path) {
 }
 
 std::optional<std::vector<FileInfo>> ExportedTree::try_read_dir(PathView path) {
-  // This call runs on the thread that receives the requests, so copying a larger listing here would delay other
-  // requests.
+  // This call runs on the thread that receives the kernel's requests. It therefore returns only listings of up to this
+  // many entries, because copying a larger listing would delay other requests.
   constexpr size_t kMaxEntries = 10'000;
   if (has_mounts_below(path)) return std::nullopt;
   return instance_.table().try_read_dir(hit_context_, path, {.max_entries = kMaxEntries, .prefetch_abstracts = false});
@@ -127,7 +127,8 @@ std::optional<Bytes> ExportedTree::try_read(PathView path) { return instance_.ta
 
 uint64_t ExportedTree::max_file_bytes(PathView path) const {
   constexpr uint64_t kMaxStreamedBytes = uint64_t{5} << 40;  // the limit of S3
-  constexpr uint64_t kMaxBufferedBytes = uint64_t{1} << 30;  // the upload holds the whole file in memory
+  // The size limit for a file whose upload must hold the whole file in memory.
+  constexpr uint64_t kMaxBufferedBytes = uint64_t{1} << 30;
   const FileSystemTraits& storage = traits(path);
   return storage.max_file_bytes.value_or(storage.costs.streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes);
 }

@@ -33,7 +33,8 @@ class ExportedTree {
   // The time until which a request that starts now retries transient errors.
   Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
 
-  // Returns the file system for a call that may block. It first calls RequestLoop::before_blocking().
+  // Returns the file system for a call that may block. It first lets another thread take over receiving the kernel's
+  // requests (RequestLoop::before_blocking()).
   FileSystem& fs();
   void before_blocking() { loop_.before_blocking(); }
   // Returns the options for a write that succeeds only if the file still has `version`. The write is unconditional if
@@ -43,7 +44,7 @@ class ExportedTree {
   // These methods behave like those of FileSystem, except that stat() does not follow a symlink, and reports it with
   // the kind `other`.
   Result<FileInfo> stat(PathView path);
-  Result<FileInfo> stat_uncached(PathView path);  // follows a symlink
+  Result<FileInfo> stat_uncached(PathView path);  // bypasses the cache; unlike stat(), follows a symlink
   Result<std::vector<FileInfo>> read_dir(PathView path);
   std::optional<std::vector<FileInfo>> try_read_dir(PathView path);
   std::optional<Bytes> try_read(PathView path);
@@ -52,13 +53,13 @@ class ExportedTree {
   Result<std::string> read_link(PathView path);
 
   const FileSystemTraits& traits(PathView path) const;
-  // Whether the backend stores modes, and modification times that the caller chooses.
+  // Whether the backend of `path` can store permission bits, and can set a modification time that the caller chooses.
   bool stores_attributes(PathView path) const {
     return mount_of(path) != nullptr && traits(path).guarantees.stores_attributes;
   }
   uint64_t max_file_bytes(PathView path) const;
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
-  // Rejects a path that can never be created, removed or renamed. Does no I/O.
+  // Returns an error if `path` can never be created, removed or renamed, such as the root of a mount. Does no I/O.
   Result<void> check_changeable(PathView path) const;
 
  private:

@@ -15,13 +15,15 @@
 namespace ragfs::fuse {
 namespace {
 
-constexpr uint32_t kFileModeBits = 01777;  // a local backend rejects set-user-ID and set-group-ID
+// The permission bits that a file may get. Set-user-ID and set-group-ID are left out, because a local backend rejects
+// them.
+constexpr uint32_t kFileModeBits = 01777;
 constexpr uint32_t kOwnerAccess = S_IRUSR | S_IWUSR;
 // The largest file that expect_change() downloads and hashes in order to recognize the file after a rename.
 constexpr uint64_t kMaxComparedBytes = 64 << 20;
 
-// Returns whether a write request may be only the first part of a write(2). The kernel ends a request after the first
-// page if the write covers only a part of that page, and the rest of the page is not cached.
+// Returns whether a FUSE write request may be only the first part of a write(2). The kernel splits a write(2) at the
+// end of its first page if the data fills only a part of that page, and the rest of the page is not cached.
 bool may_be_split(uint64_t offset, uint64_t size) {
   const auto page_bytes = static_cast<uint64_t>(::getpagesize());
   return size < page_bytes && (offset + size) % page_bytes == 0;
@@ -113,8 +115,9 @@ Descriptor File::add_descriptor(int flags) {
 Result<void> File::check_open(PathView path, int flags) {
   if (access_of(flags) == Access::read) return {};
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
-  // Skip the check if there is a reservation. The open then follows a fresh lookup, and is already the kernel's only
-  // retry, so another ESTALE would reach the program.
+  // An open with O_TRUNC of a file that is already open must check that the path still leads to this file. Skip that
+  // check if a lookup has just read the file for this open (a reservation). The open is then the kernel's only retry
+  // after an ESTALE, so another ESTALE would reach the program.
   const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
   if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
   RAGFS_RETURN_IF_ERROR(match_path(path));
@@ -131,7 +134,8 @@ Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
 }
 
 Result<void> File::open_stored(PathView path, int flags) {
-  // This writer has opened the file without O_TRUNC, so end the state that allows an unconditional upload.
+  // The state `emptied` would let the next write replace the stored file unconditionally. This open is for writing but
+  // has no O_TRUNC, so it must not have that right. End the state.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
   RAGFS_RETURN_IF_ERROR(check_outcome(path));
@@ -139,8 +143,9 @@ Result<void> File::open_stored(PathView path, int flags) {
   // output of the command if the open of a redirection failed.
   const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
   const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
-  // Do not check that the file is readable to its end if the lookup that made a reservation has just checked it. This
-  // open is then the kernel's only retry, so another ESTALE would reach the program.
+  // An open normally checks that the file's version can still be read to its end. Skip that check if a lookup has just
+  // done it for this open (a reservation). The open is then the kernel's only retry after an ESTALE, so another ESTALE
+  // would reach the program.
   const bool skips_check = only_appends || descriptors_.has_reservations();
   const OpenCheck check = skips_check ? OpenCheck::version_known : OpenCheck::readable_to_end;
   Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path, check); });
@@ -151,14 +156,16 @@ Result<void> File::open_stored(PathView path, int flags) {
 Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
   if (tree_.stores_attributes(path)) pending_.mode = mode & kFileModeBits;
   const bool is_exclusive = (flags & O_EXCL) != 0;
-  // If others must not read the file, store it empty and set its mode first, so that its data is never exposed.
+  // If the permission bits forbid other users to read the file, store it empty and set those bits before any data is
+  // uploaded, so that the data is never exposed.
   const bool is_private = pending_.mode && (*pending_.mode & S_IROTH) == 0;
   const Descriptor descriptor = add_descriptor(flags | O_CREAT);
 
   const FileEvent event = (flags & (O_EXCL | O_TRUNC)) != 0 ? FileEvent::truncate : FileEvent::append;
   Result<void> created = change(path, event, {}, [&] { return contents_.resize(path, 0); });
-  // After O_EXCL, the file becomes `clean`, so later uploads are conditional. Otherwise they could overwrite a lock
-  // file that another host has taken over in the meantime.
+  // A file that was created with O_EXCL gets the state `clean`, in which later uploads are conditional on the stored
+  // version. The program may use the file as a lock, and an unconditional upload could overwrite it after another host
+  // has taken that lock over.
   const FileEvent on_stored = is_exclusive ? FileEvent::saved : FileEvent::saved_empty;
   if (created && (is_exclusive || is_private)) created = create_stored(path, on_stored);
   if (created && is_private) created = store_mode(path, *pending_.mode | kOwnerAccess);
@@ -273,8 +280,8 @@ Result<void> File::preserve(PathView path) {
   Result<void> copied = check_outcome(path);
   if (copied) copied = contents_.resize(path, contents_.size());
   if (copied || errno_of(copied.error()) == EIO) return copied;
-  // Let the removal proceed although the copy has failed, because the user may be removing the file to free space.
-  // Reads through the open descriptors will then fail with ESTALE.
+  // Copying the file's data to the staging directory has failed. Let the file be removed anyway, because the user may
+  // be removing it to free space. Reads through the open descriptors will then fail with ESTALE.
   monitor_.on_failed_request(copied.error());
   return {};
 }
@@ -331,7 +338,8 @@ Result<void> File::store_mtime(PathView path, int64_t mtime_ns) {
 Result<void> File::store_pending_attributes(PathView path) {
   // If another writer has replaced the file, drop the pending attributes, so that we do not change that writer's file.
   if (stored_.state() == StoredFile::State::superseded) pending_ = {};
-  // Store the time before the mode, because the new mode may deny the access that setting the time needs.
+  // Store the modification time before the permission bits, because the new bits may deny the access that setting the
+  // time needs.
   if (pending_.mtime_ns) {
     RAGFS_RETURN_IF_ERROR(store_mtime(path, *pending_.mtime_ns));
     pending_.mtime_ns.reset();
@@ -347,14 +355,16 @@ Result<void> File::store_pending_attributes(PathView path) {
 
 Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime_ns) {
   if (is_final(state_) || stored_.state() == StoredFile::State::superseded) return {};
-  // For a file that is not in use, expect only the same size, which needs no request. Mistaking another writer's
-  // version for ours is harmless here: only the kernel's cached pages have the old data, and the next open drops them.
+  // If the file is not in use, any stored version of the same size will later count as the result of our change. That
+  // test needs no request to the backend now. Mistaking another writer's version for ours is harmless here: only the
+  // kernel's cached pages have the old data, and the next open drops them.
   if (!is_in_use()) {
     stored_.expect_change({.size = stored_.info().size});
     update_status();
     return {};
   }
-  // Check the stored version before our change, so that another host's earlier write is not mistaken for our result.
+  // Ask for the stored version before we change the file, so that an earlier write by another host is not mistaken for
+  // the result of our change.
   Result<void> checked = check_outcome(path);
   if (checked && !stored_.content_hash()) checked = match_version(path, tree_.stat(path));
   if (!checked || stored_.state() != StoredFile::State::current) return checked;
@@ -363,7 +373,8 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
   if (tree_.stores_attributes(path)) {
     result.mtime_ns = new_mtime_ns.value_or(stored_.info().mtime_ns);
   } else if (result.size <= kMaxComparedBytes) {
-    // This storage sets the new time itself, so only a hash of the data can tell our result from another host's write.
+    // This backend chooses the file's new modification time itself, so we cannot predict that time. Only a hash of the
+    // data can then distinguish the result of our change from another host's write.
     RAGFS_RETURN_IF_ERROR(stored_.learn_content_hash(path));
   }
   result.content_hash = stored_.content_hash();
@@ -398,8 +409,8 @@ Result<PathLeadsTo> File::match_lookup(PathView path, const Result<FileInfo>& fo
   if (is_in_doubt()) {
     checked = check_outcome(path);
   } else if (found && found->mode != known.mode && stored_.state() == StoredFile::State::current) {
-    // The mode differs, so another host may only have run chmod. Keep this node if the file is otherwise unchanged,
-    // because a new node would detach the file's bind mounts and inotify watches.
+    // The permission bits differ, so another host may only have run chmod. If the file is otherwise unchanged, keep its
+    // FUSE node (the kernel's inode), because a new node would detach the file's bind mounts and inotify watches.
     Fingerprint unchanged{.size = known.size, .mtime_ns = known.mtime_ns};
     if (is_in_use()) unchanged.content_hash = stored_.content_hash();
     stored_.expect_change(unchanged);
@@ -427,7 +438,8 @@ Result<void> File::match_version(PathView path, const Result<FileInfo>& found) {
 Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   partial_appender_.reset();
   if (state_ == FileState::unlinked) return {};
-  // An fsync of an edited file removes the gap, because a database uses fsync to declare its contents complete.
+  // A failed write leaves a gap in the contents, which normally prevents the upload. An fsync of a file that is edited
+  // in place removes the gap, because a database uses fsync to declare its contents complete.
   if (cause == FlushCause::sync && state_ == FileState::edited) gap_.reset();
   if (gap_) return std::unexpected(refuse_incomplete(path, cause));
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
@@ -460,9 +472,12 @@ Error File::refuse_incomplete(PathView path, FlushCause cause) {
 
 void File::on_failed_upload(PathView path, const Error& error) {
   if (!needs_upload(state_)) return;
-  (void)describe_changes(path, state_);  // updates the note, because a part of an append may have been uploaded
+  // Update the note that tells the user how to restore the staged data, because a part of an append may have been
+  // uploaded.
+  (void)describe_changes(path, state_);
   const bool had_failed = has_failed();
-  // Call keep() even if an earlier failure has already kept the file, because it also syncs the data written since.
+  // keep() preserves the staged file for a retry or a manual recovery. Call it even if an earlier failure has already
+  // done so, because it also syncs the data that was written since.
   const Result<std::string> kept = contents_.staged()->keep();
   // WriteBack also retries errors that are not transient, because an operator can free space or grant access.
   const bool will_retry = !is_conflict(error.code);
@@ -496,11 +511,13 @@ Result<void> File::upload(PathView path) {
   if (!has_lost_race(sent) || stored_.state() == StoredFile::State::superseded) return sent;
 
   // The upload has found an unexpected version. That version may still have our data, if another host has only touched
-  // the file, or if one of our failed uploads was applied late. So match the version, and send the changes again.
+  // the file, or if one of our failed uploads was applied late. So find out whether that version is still our file, and
+  // send the changes again.
   RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
   RAGFS_RETURN_IF_ERROR(match_version(path, tree_.stat_uncached(path)));
   sent = send_changes(path);
-  // The file has changed again since the match. Return a transient error, so that flush() repeats these steps.
+  // The stored file has changed again since match_version() examined it. Return a transient error, so that flush()
+  // repeats the upload.
   if (has_lost_race(sent) && stored_.state() == StoredFile::State::current && state_ == FileState::appended) {
     return fail_at(ErrorCode::would_block, path);
   }
@@ -523,7 +540,8 @@ Result<void> File::send_changes(PathView path) {
 
 Result<void> File::send_appends(PathView path) {
   while (!appender_.is_done()) {
-    // Each part is conditional on the version that the previous part has produced, so learn that version if necessary.
+    // The append is uploaded in parts. Each part is conditional on the version that the previous part has produced, so
+    // learn that version if necessary.
     if (stored_.state() == StoredFile::State::unnamed) {
       RAGFS_RETURN_IF_ERROR(check_outcome(path));
     }

@@ -39,9 +39,9 @@ struct FileServices {
 enum class FlushCause : uint8_t {
   close,  // close(2); the program may still have a duplicate of the descriptor, and go on writing
   sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
-  // No program has declared the contents complete, so more writes may follow. The cause is a timer, a rename, the
-  // kernel's RELEASE request, the end of the mount, or the close of a file with a gap by a process that is known to
-  // have a duplicate of the descriptor.
+  // No program has declared the contents complete, so more writes may follow. Such a flush comes from a timer, a
+  // rename, the kernel's RELEASE request, or the end of the mount. It also comes from a close after a failed write, if
+  // the process is known to have a duplicate of the descriptor, through which it can repeat that write.
   implicit,
 };
 
@@ -54,13 +54,15 @@ class File {
     FileState state = FileState::clean;
     FileInfo stored;
     StoredFile::State stored_state = StoredFile::State::absent;
-    bool expects_change = false;   // see StoredFile
-    bool may_be_mapped = false;    // see Descriptors
-    uint64_t unknown_appends = 0;  // see Appender
+    // This mount has renamed the stored file or changed its attributes, and has not learned the resulting version yet.
+    bool expects_change = false;
+    bool may_be_mapped = false;    // a descriptor has O_RDWR, so a program may write through mmap()
+    uint64_t unknown_appends = 0;  // the number of appends that may or may not have been stored
     bool is_failing = false;       // flush() is likely to return an error
 
-    // Returns whether a lookup may reply with this file's node, given that a stat of the path has returned `found`. If
-    // the result is false, match_lookup() may still find that the path leads to this file.
+    // Returns whether `found`, the result of a stat of the path, is known to describe this file, so that a FUSE lookup
+    // may reply with this file. The result false is not final: match_lookup() may still find that the path leads to
+    // this file.
     bool matches(const Result<FileInfo>& found) const;
   };
 
@@ -94,12 +96,13 @@ class File {
   // Removes one descriptor. It does not upload, so pending changes stay pending.
   void close(Access access);
 
-  // Errors: stale_handle if the stored version is gone. If a request of this mount has replaced that version, the read
-  // can succeed after check_outcome().
+  // Reads the file, including the changes that are not uploaded yet.
+  // Errors: stale_handle if the backend no longer has the version that this File is based on. If a request of this
+  // mount has replaced that version, the read can succeed after check_outcome().
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const { return contents_.read(path, offset, size); }
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
-  // Appends `data` to the contents. `offset` is the end of the file as the kernel knows it, and only serves to detect a
-  // split write. `thread` is the thread that has called write(2).
+  // Appends `data` to the contents. `offset` is the end of the file as the kernel knows it, and only serves to detect
+  // that the kernel has split one write(2) into two requests. `thread` is the thread that has called write(2).
   Result<void> append(PathView path, uint64_t offset, std::string_view data, pid_t thread);
   // The kernel may split one write(2) into two requests. Returns whether the last append may be the first part of such
   // a write, and came from a thread other than `thread`.
@@ -117,7 +120,8 @@ class File {
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
   // Handles an upload that has failed with `error`: keeps the changes in the staging directory, and logs the failure.
   void on_failed_upload(PathView path, const Error& error);
-  // Discards the pending changes if the file is closed and the user has removed its kept data.
+  // Discards the changes of a failed upload if the file is closed, and the user has deleted the copy of those changes
+  // that was kept in the staging directory.
   void drop_if_abandoned(PathView path);
 
   // Call this before the stored file is removed or replaced. It copies the stored data to the staging directory if open
@@ -129,8 +133,8 @@ class File {
   // If this mount has announced a change with expect_change(), or an upload has failed with an unknown outcome, asks
   // the storage for the result. Otherwise it does nothing.
   Result<void> check_outcome(PathView path);
-  // Decides whether the path still leads to this file. A lookup calls it if Status::matches() has rejected `found`, the
-  // result of its stat. It may send requests to the storage.
+  // Decides whether the path still leads to this file, and may send requests to the backend for that. A FUSE lookup
+  // calls it if the quick test Status::matches() has returned false for `found`, the result of the lookup's stat.
   Result<PathLeadsTo> match_lookup(PathView path, const Result<FileInfo>& found);
 
  private:
@@ -151,7 +155,8 @@ class File {
   };
 
   void apply(FileEvent event);
-  // Must follow every change of the members. It frees the data that is no longer needed, and updates status().
+  // Call this after every change of this object's members. It frees the data that is no longer needed, and updates the
+  // copy of the state that status() returns.
   void update_status();
   // Whether the result of one of our own requests is still unknown, so that check_outcome() has work to do.
   bool is_in_doubt() const;
@@ -159,29 +164,31 @@ class File {
   // shell closes a duplicate of the descriptor before it writes, or if two programs have truncated the file.
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
-  // Rejects an open for writing with stale_handle if the file is conflicted, or if the open has O_TRUNC and the path no
-  // longer leads to this file. The second case can arise because the kernel sends no lookup before an open through
-  // /dev/stdout or a bind mount.
+  // Returns stale_handle for an open for writing in two cases: the file's changes can never be uploaded (the state
+  // `conflicted`), or the open has O_TRUNC and the path no longer leads to this file. The second case can arise because
+  // the kernel sends no lookup before an open through /dev/stdout or a bind mount.
   Result<void> check_open(PathView path, int flags);
   Result<void> open_stored(PathView path, int flags);
   Result<void> create_stored(PathView path, FileEvent on_success);
   Result<void> truncate(PathView path);
-  // Makes one change to `range` of the contents by calling `stage`, and then applies `event`. `stage` may first have to
-  // copy the stored file to the staging directory, so transient errors of the storage are retried.
+  // Makes one change to `range` of the contents by calling `stage`, and then moves the file to the state that follows
+  // `event`. `stage` may first have to copy the stored file to the staging directory, so transient errors of the
+  // storage are retried.
   Result<void> change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage);
-  // Records a gap after a failed write to `range`, if the file is `replaced` or `edited`. An `appended` file gets no
-  // gap, and neither does an `edited` file whose changes only extend the stored data. Such a file may be a log, and
-  // uploading the lines that were accepted destroys no stored data.
+  // Records a gap after a write to `range` has failed. A gap is a range of missing bytes, and prevents the upload. Only
+  // a file in the state `replaced` or `edited` gets a gap, and an `edited` file gets none if its changes only extend
+  // the stored data. A file that only grows may be a log, and uploading the lines that were accepted destroys no stored
+  // data.
   void open_gap(Range range, const Error& error);
-  // Shrinks or removes the gap after a successful change of `range`. A program removes the gap by repeating the failed
-  // write, or by truncating the file before the gap. A shorter write, such as the trailer of an archive, is not enough.
-  // In an edit of a stored file that has data, any further change removes the gap, because a database rolls back in its
-  // own way and need not repeat the write.
+  // Shrinks or removes the gap, the range that a failed write has left missing, after a successful change of `range`. A
+  // program removes the gap by repeating the failed write, or by truncating the file before the gap. A shorter write,
+  // such as the trailer of an archive, is not enough. If a non-empty stored file is being edited in place, any further
+  // change removes the gap, because a database rolls back in its own way and need not repeat the write.
   void fill_gap(Range range);
-  // Handles a flush() of contents with a gap, and returns the error of the failed write. If no other writer remains, it
-  // discards the changes. They are not kept in the staging directory, because both the write and the close have
-  // reported the error to the program, and because the staging disk is probably full. Only data that an earlier failed
-  // upload has already kept stays there.
+  // Handles a flush() of a file that lacks the bytes of a failed write, and returns the error of that write. If no
+  // other descriptor is open for writing, it discards the changes. They are not kept in the staging directory, because
+  // both the write and the close have reported the error to the program, and because the staging disk is probably full.
+  // Only data that an earlier failed upload has already kept stays there.
   Error refuse_incomplete(PathView path, FlushCause cause);
   // Writes the note beside the staged file (staging.h) that tells the user how to recover the data if the mount is
   // killed. Removes the note if a file in `state` has no changes to recover.
@@ -204,7 +211,8 @@ class File {
   ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
-  // The number of open descriptors that have truncated the file since it became `replaced` or `emptied`.
+  // The number of open descriptors that have truncated the file during its present replacement, that is, since its
+  // state became `replaced` or `emptied`.
   uint32_t replacers_ = 0;
   // The number of bytes at the start of the contents that have not changed since the last upload.
   uint64_t unchanged_bytes_ = 0;

@@ -61,8 +61,9 @@ Result<void> FileContents::write_staged(uint64_t offset, std::string_view data) 
 
 Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   constexpr uint64_t kCopyBytes = 16 << 20;
-  // Do not truncate a kept staged file to zero bytes; switch to a new staged file instead. The user may be restoring
-  // the data with `cp KEPT PATH`, which truncates PATH before it reads the kept file.
+  // If the staged file holds the data of a failed upload (it is "kept"), do not truncate it to zero bytes; switch to a
+  // new staged file instead. The user may be restoring the data with `cp KEPT PATH`, which truncates PATH before it
+  // reads the kept file.
   const bool would_empty_kept_file = is_kept() && new_size == 0 && size_ > 0;
   if (is_all_staged() && !would_empty_kept_file) {
     Result<void> resized = staged_->resize(new_size);
@@ -80,8 +81,9 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   return switched;
 }
 
-// Replaces the staged file with `file`. The old staged file is removed only after the new one has its note. If the
-// process is killed at any moment, the next mount therefore finds the changes in at least one of the two.
+// Replaces the staged file with `file`. The old staged file is removed only after the new one has its note, the small
+// file that marks it as holding unsaved changes. If the process is killed at any moment, the next mount therefore finds
+// the changes in at least one of the two.
 Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
   if (destination_) {
     RAGFS_RETURN_IF_ERROR(write_note(*file, destination_->path, remedy_for(*destination_, staged_from)));

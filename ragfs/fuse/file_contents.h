@@ -17,7 +17,8 @@
 
 namespace ragfs::fuse {
 
-// The place in the storage where the staged changes belong. It is written to the note that helps a user recover them.
+// Says where in the backend a file's staged changes belong. This is written to a note file in the staging directory, so
+// that a user can restore the changes by hand.
 struct Destination {
   Path path;
   // The offset in the contents at which the data to append begins. It is empty if the changes replace the whole file.
@@ -41,10 +42,10 @@ class FileContents {
   DataSource source(PathView path, uint64_t size) const;
   Result<void> append(PathView path, std::string_view data);
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
-  // Afterwards, the whole file is staged.
+  // Truncates or extends the contents to `new_size` bytes. Afterwards, the local staged file holds all of the contents.
   Result<void> resize(PathView path, uint64_t new_size);
   // Frees the copy of the stored file in memory, and closes the staged file. The staged file is also removed from the
-  // disk, unless mark_unsaved() is in effect.
+  // disk, unless mark_unsaved() has declared that it holds changes that are not uploaded.
   void discard();
 
   // Declares that the staged data has changes that the storage lacks. From now until mark_saved(), the staged file
@@ -54,8 +55,8 @@ class FileContents {
   bool is_kept() const { return staged_ && staged_->is_kept(); }
   // Returns a hint that tells the user how to restore the staged data by hand. Requires an earlier mark_unsaved().
   std::string remedy() const;
-  // Writes `data` to a separate `unsaved-*` file in the staging directory, with `hint` in its note. Returns the path of
-  // that file on this host.
+  // Writes `data` to a separate `unsaved-*` file in the staging directory, and writes `hint`, the advice for the user,
+  // to the note file beside it. Returns the path of that file on this host.
   Result<std::string> keep_copy(PathView path, std::string_view data, std::string_view hint) const;
 
  private:

@@ -10,8 +10,9 @@ namespace ragfs::fuse {
 
 enum class FileState : uint8_t {
   clean,  // there is nothing to upload
-  // There is nothing to upload, as in `clean`. But a program has truncated the file and may not have written its data
-  // yet, as in the middle of `echo x > f`. The next write without O_APPEND therefore leads back to `replaced`.
+  // A program has truncated the file and may not have written its data yet, as in the middle of `echo x > f`. As in
+  // `clean`, there is nothing to upload. But the next write without O_APPEND leads to the state `replaced`, whose
+  // upload overwrites the stored file unconditionally.
   emptied,
   appended,    // the upload appends the new data to whatever is stored, or creates the file
   edited,      // the upload succeeds only if the storage still has the version that the changes are based on
@@ -21,13 +22,18 @@ enum class FileState : uint8_t {
 };
 
 enum class FileEvent : uint8_t {
-  append,       // a write with O_APPEND
-  edit,         // any other write, or a new size
-  truncate,     // an open with O_TRUNC
-  saved,        // the storage has all changes; also used to end `emptied` when a second writer opens the file
-  saved_empty,  // like `saved`, but the program that has truncated the file may not have written its data yet
-  failed,       // an upload has failed, and may succeed later
-  conflict,     // another writer prevents the upload, a failed write left a gap, or the user removed the kept data
+  append,    // a write with O_APPEND
+  edit,      // a write without O_APPEND, or a change of the file's size
+  truncate,  // an open with O_TRUNC
+  // The backend has all changes. This event is also used to leave the state `emptied` when another program opens the
+  // file for writing.
+  saved,
+  // The backend has all changes, but a program has truncated the file and may not have written its data yet.
+  saved_empty,
+  failed,  // an upload has failed, and may succeed later
+  // The changes can never be uploaded. Either another writer has changed the file, or a failed write has left the
+  // contents incomplete, or the user has deleted the data of a failed upload from the staging directory.
+  conflict,
   unlink,
 };
 

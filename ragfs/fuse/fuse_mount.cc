@@ -27,8 +27,8 @@ std::string libfuse_options(const MountOptions& options) {
   }
   if (!options.kernel_options.empty()) text += "," + options.kernel_options;
   if (options.read_only) text += ",ro";
-  // default_permissions makes the kernel check the modes. Use it only if other users have access, because it costs one
-  // request for each component of a path.
+  // default_permissions makes the kernel check the permission bits. Use it only if other users have access, because it
+  // costs one request for each component of a path.
   if (options.allow_other) text += ",allow_other,default_permissions";
   return text;
 }
@@ -70,7 +70,7 @@ bool disconnect(fuse_session* session) {
 }
 
 struct MappedSyncResult {
-  std::unordered_set<NodeId> reached;  // the nodes that have received an fsync()
+  std::unordered_set<NodeId> reached;  // the files on which fsync() was called
   size_t failures = 0;
 };
 
@@ -85,7 +85,7 @@ void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult&
     if (!node.file) continue;
     const File::Status status = node.file->status();
     if (!status.may_be_mapped) continue;
-    // Skip a file that another writer has replaced or removed, because opening its path would not reach this node.
+    // Skip a file that another writer has replaced or removed, because opening its path would no longer open this file.
     if (status.stored_state == StoredFile::State::superseded) continue;
 
     const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
@@ -93,7 +93,8 @@ void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult&
     // EIO indicates an outage. Give up, because it is more urgent that stop() saves the data that is already staged.
     if (!file && errno == EIO) return;
     if (!file) continue;
-    // If the open has revealed that another host changed the file, it has opened a new node, and has missed this node.
+    // If the open has revealed that another host changed the file, the descriptor refers to that host's version, which
+    // is a new FUSE node. The fsync() then does not reach the mapped pages of `node`.
     if (node.file->status().stored_state != StoredFile::State::superseded) result.reached.insert(node.id);
 
     if (::fsync(file.get()) == 0) continue;
@@ -103,8 +104,8 @@ void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult&
   }
 }
 
-// Reports a lost write for each file that may be mapped for writing and whose node is not in `reached`, the nodes that
-// have received an fsync(). Returns the number of those files.
+// Logs a possible loss of data for each file that a program may have mapped for writing, except for the files in
+// `reached`, on which fsync() was called. Returns the number of logged files.
 size_t report_unreached_files(MountParts& parts, const std::unordered_set<NodeId>& reached) {
   size_t failures = 0;
   const auto missed = fail(ErrorCode::io, "the mount has stopped; changes through mmap(), if any, were not received");

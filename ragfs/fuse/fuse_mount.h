@@ -31,12 +31,13 @@ struct MountOptions {
   // `read_only` is set. Several mounts may share it.
   std::string staging_directory;
   bool read_only = false;
-  bool allow_other = false;    // also makes the kernel check the modes (default_permissions)
+  // Lets other users access the mount. It also makes the kernel check the permission bits (default_permissions).
+  bool allow_other = false;
   std::string kernel_options;  // further options for libfuse, separated by commas, such as "noexec,noatime"
   // The owner and group that all files show. The defaults are the user and group of this process.
   std::optional<uid_t> uid;
   std::optional<gid_t> gid;
-  // The modes that files and directories show if their backend stores no modes.
+  // The permission bits that files and directories show if their backend cannot store such bits.
   uint32_t file_mode = kDefaultFileMode;
   uint32_t dir_mode = kDefaultDirMode;
   int64_t retry_ms = 60'000;  // how long a request retries the transient errors of an upload
@@ -63,8 +64,8 @@ class FuseMount {
   // Adds the metrics ragfs_fuse_* to `page`.
   void add_metrics(MetricsPage& page) const;
   // Returns the mount's health, as a component of the kind `mount` and the type "fuse". After a failed upload, the
-  // state is degraded until the data in the staging directory has been uploaded or removed. After a lost write, it
-  // stays degraded. Each call lists the staging directory.
+  // state is degraded until the data in the staging directory has been uploaded or removed. If written data was lost,
+  // the state stays degraded for the life of the mount. Each call lists the staging directory.
   ComponentHealth health() const;
 
  private:

@@ -14,9 +14,9 @@
 namespace ragfs::fuse {
 namespace {
 
-// How long the kernel may cache the attributes of a file, and the name of a directory. The other two timeouts, for the
-// name of a file and the attributes of a directory, are 0. Every open and stat therefore sends a request to this mount,
-// which prevents stale reads (docs/internals/fuse.md).
+// How long the kernel may cache the attributes of a file, and the lookup of a directory's name. The kernel may not
+// cache the lookup of a file's name, or the attributes of a directory, at all. Every open and stat therefore sends a
+// request to this mount, which prevents stale reads (docs/internals/fuse.md).
 constexpr double kFileAttributeTimeoutSeconds = 86'400;
 constexpr double kDirectoryNameTimeoutSeconds = 1;
 
@@ -26,8 +26,8 @@ Operations& operations_of(fuse_req_t request) { return parts_of(request).operati
 
 pid_t thread_of(fuse_req_t request) { return fuse_req_ctx(request)->pid; }
 
-// The handle that the kernel stores for an open file (`fh`) has the Access in its low bits, and the WriterId above
-// them.
+// The kernel stores one integer, `fh`, for each open file. Its lowest kAccessBits bits say whether the file is open for
+// reading or writing (Access), and the higher bits identify the open for writing (WriterId).
 constexpr int kAccessBits = 2;
 
 Descriptor descriptor_of(const fuse_file_info* file) {
@@ -88,8 +88,8 @@ fuse_entry_param entry_of(const MountParts& parts, const NodeInfo& found) {
   return entry;
 }
 
-// If a reply cannot be delivered, the kernel has not received the node reference or the descriptor in it, and will
-// never release it. This function and the handlers below therefore release it themselves.
+// If a reply cannot be delivered, the kernel never learns of the inode reference or the open file that the reply passes
+// to it, and so will never release them. This function and the handlers below then release them instead.
 void reply_entry(fuse_req_t request, const Result<NodeInfo>& found) {
   if (!found) return reply_error(request, found.error());
   MountParts& parts = parts_of(request);
@@ -127,8 +127,9 @@ std::optional<int64_t> wanted_mtime_ns(const struct stat& wanted, int fields) {
 Result<void> set_attributes(fuse_req_t request, NodeId id, const struct stat& wanted, int fields,
                             const fuse_file_info* file) {
   MountParts& parts = parts_of(request);
-  // No backend stores owners, so a chown never has an effect. A change of the owner is refused, except that it reports
-  // success to root, because tar and rsync would otherwise fail when root runs them.
+  // No backend stores owners, so a chown never has an effect. A request for another owner fails with EPERM, unless it
+  // comes from root. Root is told that the chown has succeeded, because tar and rsync would otherwise fail when root
+  // runs them.
   const bool changes_user = (fields & FUSE_SET_ATTR_UID) != 0 && wanted.st_uid != parts.uid;
   if (changes_user && fuse_req_ctx(request)->uid != 0) return refuse(EPERM);
   const auto size = static_cast<uint64_t>(wanted.st_size);
@@ -213,8 +214,8 @@ WriteKind write_kind_of(const fuse_file_info* file) {
 }
 
 void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, off_t offset, fuse_file_info* file) {
-  // Let another thread receive requests during a large write. It may block, because the kernel throttles a stream of
-  // such writes to the staging disk.
+  // Let another thread receive requests during a large write. The write may block, because the kernel throttles a
+  // stream of such writes to the staging disk.
   constexpr size_t kSlowWriteBytes = 64 << 10;
   if (size >= kSlowWriteBytes) parts_of(request).loop.before_blocking();
   const WriteKind kind = write_kind_of(file);
@@ -231,7 +232,8 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
 
 void on_flush(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   const Caller caller = caller_of(request, file);
-  // A read-only descriptor has nothing to upload. It gets here only because Linux before 5.16 ignores `noflush`.
+  // A read-only descriptor has nothing to upload. The kernel sends a FLUSH request for it only before Linux 5.16, which
+  // ignores the flag `noflush` in our reply to the open.
   if (caller.writer == kNoWriter) return reply_status(request, {});
   // Let another thread receive requests, because close() may read the caller's descriptors from /proc, which is slow.
   parts_of(request).loop.before_blocking();

@@ -12,7 +12,8 @@ struct fuse_lowlevel_ops;
 
 namespace ragfs::fuse {
 
-// The parts of one mount. A pointer to it is the user data of the libfuse session.
+// The objects that make up one FUSE mount. The libfuse session stores a pointer to this struct as its user data,
+// through which the handlers find it.
 struct MountParts {
   MountParts(Instance& instance, MountOptions mount_options);
 

@@ -30,8 +30,9 @@ class InodeNumbers {
   void on_unlink(PathView path) {
     exceptions_[default_of(path)] = ++last_number_;
     if (exceptions_.size() < kMaxExceptions) return;
-    // The table is full, so clear it, and change the default number of every path. With the old default numbers, a new
-    // file could get the same number as a renamed file that the kernel still knows.
+    // The table of renamed and removed paths is full, so clear it. Also change `generation_`, which is part of the hash
+    // from which every path's inode number is computed. With the old hash, a new file could get the same number as a
+    // renamed file that the kernel still knows.
     exceptions_.clear();
     ++generation_;
   }
@@ -47,7 +48,9 @@ class InodeNumbers {
   // The result has only 63 bits, because some programs store an inode number as a signed integer.
   uint64_t default_of(PathView path) const { return hash64(path.name(), mix64(of(path.parent())) + generation_) >> 1; }
 
-  std::unordered_map<uint64_t, uint64_t> exceptions_;  // maps a path's default number to its actual number
+  // The inode numbers that a rename or a removal has changed. The key is the number that default_of() computes for the
+  // path, and the value is the number that the path has instead.
+  std::unordered_map<uint64_t, uint64_t> exceptions_;
   uint64_t last_number_ = 1;
   uint64_t generation_ = 0;
 };

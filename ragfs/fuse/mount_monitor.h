@@ -24,7 +24,7 @@ class MountMonitor {
   // The arguments must outlive the object.
   MountMonitor(Log& log, const StagingArea& staging) : log_(log), staging_(staging) {}
 
-  // Logs the unsaved files that earlier processes have left.
+  // Logs the files in the staging directory whose data earlier processes did not upload.
   void on_start();
   void on_upload(PathView path, bool had_failed);
   // Logs a failed upload. `kept` is the result of StagedFile::keep(): the path of the file in the staging directory

@@ -92,9 +92,10 @@ void NodeTable::erase_path(const Node& node) {
 
 void NodeTable::unlink_nodes(PathView path) {
   for (const Node& node : within(path)) {
-    // Do not unlink a file that is in use if another host has already moved or replaced it. This removal applies to the
-    // entry that has taken the file's path, and must not discard the file's changes. The same holds for every file node
-    // below a removed directory: the directory was empty in the storage, so those files were no longer in it.
+    // Do not mark a file that is in use as removed if another host has already moved or replaced it. The present
+    // removal then deletes whatever has taken the file's path, and must not discard this file's changes. The same holds
+    // for every file below a removed directory: the directory was empty in the backend, so those files were no longer
+    // in it.
     const bool is_elsewhere = node.file && (node.path.view() != path || node.file->has_lost_path());
     if (is_elsewhere && node.file->is_in_use()) continue;
     if (node.file) node.file->on_unlinked();

@@ -24,7 +24,8 @@ namespace ragfs::fuse {
 
 using NodeId = uint64_t;
 
-// A copy of a node's fields. A rename can make `path` outdated, unless the caller holds the lock of that path.
+// A copy of the fields of one node: a file, directory or symlink that the kernel knows. A rename can make `path`
+// outdated, unless the caller holds the lock of that path.
 struct Node {
   NodeId id = 0;
   uint64_t inode_number = 0;
@@ -48,9 +49,9 @@ class NodeTable {
   uint64_t inode_number(PathView path) const;
   size_t size() const;
 
-  // Nodes are reference-counted, and forget() removes a node with its last reference. The kernel holds one reference
-  // for each reply that named the node. Each open descriptor holds one too, and so does WriteBack while it tracks the
-  // node.
+  // The table counts the references to each node (a file, directory or symlink), and forget() removes a node when its
+  // last reference is dropped. The kernel holds one reference for each of our replies that named the node. Each open
+  // descriptor holds one too, and so does WriteBack while it may have to upload the file.
   // add() returns a node with one reference. add_reference() returns false if the node is gone.
   Node add(PathView path, FileKind kind, std::shared_ptr<File> file);
   bool add_reference(NodeId id);

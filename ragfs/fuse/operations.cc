@@ -29,8 +29,8 @@ uint32_t Operations::mode_of(const NodeInfo& found) const {
   return found.info.is_dir() ? options_.dir_mode : options_.file_mode;
 }
 
-// With allow_other, the kernel has already checked the mode, so it is not checked again. Without that option, only the
-// user who mounted can send requests, so the owner's permission bits apply.
+// With allow_other, the kernel has already checked the permission bits, so they are not checked again. Without that
+// option, only the user who mounted can send requests, so the owner's permission bits apply.
 Result<void> Operations::check_access(NodeId id, int wanted, pid_t thread) {
   RAGFS_RETURN_IF_ERROR(resolver_.take_lookup_error(id, thread));
   RAGFS_ASSIGN_OR_RETURN(const NodeInfo found, resolver_.describe(id));
@@ -73,7 +73,8 @@ Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
   Result<void> done = node.file->resize(node.path, size);
   if (done) done = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
   node.file->close(descriptor.access);
-  // The kernel never receives this internal descriptor, so it has not dropped its pages. Leave that to the next open.
+  // If this open should have told the kernel to drop the file's cached pages, make the next open do so instead. This
+  // open is internal, so the kernel gets no reply to it.
   if (!descriptor.keeps_pages) node.file->suspect_pages();
   write_back_.update(node);
   return done;
@@ -120,16 +121,17 @@ Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_
 
 void Operations::release(NodeId id, Descriptor descriptor) {
   if (const Result<LockedNode> node = resolver_.lock(id)) {
-    // Closing a writer may remove a large staged file, which is slow, so let another thread receive the next requests.
-    // Do that only after taking the lock, so that a following open of this file waits until this writer is removed.
+    // Closing a descriptor that is open for writing may remove a large staged file, which is slow, so let another
+    // thread receive the next requests. Do that only after taking the lock, so that a following open of this file waits
+    // until this close has finished.
     if (descriptor.access != Access::read) tree_.before_blocking();
     File& file = *node->file;
     file.close(descriptor.access);
     RAGFS_DCHECK((descriptor.access == Access::read) == (descriptor.writer == kNoWriter));
     if (descriptor.access != Access::read) {
-      // Upload if this was the last writer, or if it has changes that no close has uploaded. The kernel can send
-      // changes through mmap() after the last close(2). Make only one attempt, because no program waits for the result
-      // of a RELEASE; WriteBack does the retries.
+      // Upload if this was the file's last open for writing, or if it has changes that no close(2) has uploaded. The
+      // kernel can send changes through mmap() after the last close(2). Make only one attempt, because no program waits
+      // for the result of a RELEASE; WriteBack does the retries.
       const bool uploads =
           !file.descriptors().has_writers() || writers_.awaits_close(node->inode_number, descriptor.writer);
       writers_.remove(node->inode_number, descriptor.writer);
@@ -177,8 +179,9 @@ Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   return node.file->resize(node.path, size);
 }
 
-// Returns an error if an append to the file has had an unknown outcome that this writer has not been told about. As
-// with write errors on a local disk, every writer of the file gets the error, no matter whose upload has failed.
+// Returns an error if an append to the file may or may not have been stored, and the caller's descriptor has not
+// reported that yet. As with write errors on a local disk, every open for writing gets the error, no matter whose
+// upload has failed.
 Result<void> Operations::report_unknown_appends(const Node& node, FlushCause cause, Caller caller) {
   const uint64_t count = node.file->status().unknown_appends;
   if (!writers_.has_unknown_appends(node.inode_number, caller.writer, count)) return {};
@@ -202,16 +205,16 @@ int Operations::earlier_errno(const Node& node, Caller caller) {
 Result<void> Operations::close(NodeId id, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const Node unlocked, nodes_.get(id));
   if (!writers_.uploads_at_close(unlocked.inode_number, caller)) {
-    // This close does not upload, but it repeats the writer's earlier error, which the writing process may have missed.
-    // For example, in `timeout 9 PROGRAM > f`, PROGRAM may exit without checking its close. `timeout` then gets the
-    // error when it closes its own copy of the descriptor, and reports it.
+    // This close does not upload, but it repeats the error of an earlier close or fsync of the same open file, which
+    // the writing process may have missed. For example, in `timeout 9 PROGRAM > f`, PROGRAM may exit without checking
+    // its close. `timeout` then gets the error when it closes its own copy of the descriptor, and reports it.
     const int error_number = earlier_errno(unlocked, caller);
     if (error_number != 0) return refuse(error_number);
     return {};
   }
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
-  // If this writer's last close or fsync has failed, make only one attempt. Otherwise each command of a script that
-  // writes to this descriptor would wait for the whole retry period during the same outage.
+  // If the last close or fsync of this open file has failed, make only one attempt. Otherwise each command of a script
+  // that writes to this descriptor would wait for the whole retry period during the same outage.
   const Deadline deadline = earlier_errno(node, caller) == 0 ? tree_.retry_deadline() : Deadline::at_ns(0);
   // After a failed write, FlushCause::close would discard the incomplete contents. Avoid that if the process has
   // another copy of the descriptor, because it can still repeat the write through that copy.

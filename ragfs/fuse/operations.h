@@ -36,8 +36,8 @@ class Operations {
   // Implements truncate(2). It uploads the file at once, because there is no descriptor whose close would upload it.
   Result<void> truncate(NodeId id, uint64_t size, pid_t thread);
 
-  // Call release() once for each descriptor that open() or create() returns. create() also gives the caller a reference
-  // to the new node, as a lookup does (node_table.h).
+  // Call release() once for each descriptor that open() or create() returns. Like a lookup, create() also gives the
+  // caller one reference to the new file in the NodeTable.
   Result<Descriptor> open(NodeId id, int flags, pid_t thread);
   Result<CreatedFile> create(Name name, int flags, uint32_t mode, pid_t thread);
   void release(NodeId id, Descriptor descriptor);
@@ -46,15 +46,16 @@ class Operations {
   Result<void> write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller);
   Result<void> resize(NodeId id, uint64_t size, Caller caller);
   // close() handles close(2) of a descriptor that is open for writing. sync() handles fsync(2) of a file or directory.
-  // Errors: those of File::flush(). If the outcome of an append is unknown, each open writer also gets `io` once.
-  // Some closes do not upload (writers.h). While the file still cannot be uploaded, such a close returns the error of
-  // the writer's last failed close or fsync.
+  // Errors: those of File::flush(). If it is unknown whether an append was stored, each open for writing also gets `io`
+  // once. Not every close uploads the file (writers.h). A close that does not upload repeats the error of the last
+  // failed close or fsync of the same open file, for as long as the file still cannot be uploaded.
   Result<void> close(NodeId id, Caller caller);
   Result<void> sync(NodeId id, Caller caller);
 
  private:
   Result<void> flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline);
-  // The errno of this writer's last failed close or sync, or 0 if the file has recovered.
+  // Returns the errno of the last failed close or fsync of the caller's open file. Returns 0 if there was no such
+  // failure, or if uploads of the file are no longer failing.
   int earlier_errno(const Node& node, Caller caller);
   Result<void> report_unknown_appends(const Node& node, FlushCause cause, Caller caller);
   Result<Descriptor> open_locked(const Node& node, int flags, pid_t thread);

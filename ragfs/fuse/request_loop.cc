@@ -14,8 +14,8 @@ namespace ragfs::fuse {
 Result<void> RequestLoop::start(fuse_session* session, std::function<void()> on_unmount) {
   session_ = session;
   on_unmount_ = std::move(on_unmount);
-  // Make the device non-blocking, and let the leader wait in poll() for either a request or `stop_event_`. stop() could
-  // not end a blocking read() of the device without sending a signal.
+  // Make /dev/fuse non-blocking, and let the thread that receives requests wait in poll() for either a request or
+  // `stop_event_`. stop() could not end a blocking read() of the device without sending a signal.
   stop_event_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
   if (!stop_event_ || ::fcntl(fuse_session_fd(session), F_SETFL, O_NONBLOCK) != 0) {
     return std::unexpected(error_from_errno(errno, "cannot wait for FUSE requests"));

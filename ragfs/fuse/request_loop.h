@@ -25,13 +25,15 @@ class RequestLoop {
  public:
   static constexpr size_t kMaxThreads = 128;
 
-  // `session` must be mounted, and stay so until stop() has returned. See MountOptions for `on_unmount`. Errors: io.
+  // Starts receiving requests. `session` must be mounted, and stay so until stop() has returned. `on_unmount` is called
+  // if the kernel ends the connection. Errors: io.
   Result<void> start(fuse_session* session, std::function<void()> on_unmount);
   // Stops receiving requests, and waits for the running handlers. It cannot be undone, and further calls do nothing.
   void stop();
 
-  // If the calling thread is the leader, makes another thread the leader, so that requests are still received while the
-  // caller blocks. Does nothing on any other thread.
+  // One thread at a time, the leader, receives the kernel's requests. If the calling thread is the leader, this makes
+  // another thread the leader, so that requests are still received while the caller blocks. It does nothing on any
+  // other thread.
   void before_blocking();
   uint64_t requests() const { return requests_.load(std::memory_order_relaxed); }
 

@@ -11,10 +11,12 @@
 namespace ragfs::fuse {
 namespace {
 
-// Limits the size of `retries_` and `lookup_errors_`. A killed thread sends no further request that removes its entry.
+// Limits the size of `retries_` and `lookup_errors_`, which hold one entry per calling thread. The limit is needed
+// because a thread's next request removes its entry, and a killed thread sends no further request.
 constexpr size_t kMaxThreadRecords = 4096;
-// How long the postponed error of a directory's lookup stays valid. The kernel sends the next request of the same
-// system call at once, so a request that comes later belongs to another system call, and must not get the error.
+// If the lookup of a directory times out, the error is saved and returned to the thread's next request instead. This
+// constant says how long the saved error stays valid. The kernel sends the next request of the same system call at
+// once, so a request that comes later belongs to another system call, and must not get the error.
 constexpr int64_t kDirectoryErrorMs = 1'000;
 
 }  // namespace
@@ -123,9 +125,10 @@ Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::never()});
     return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
   }
-  // For a directory or a symlink, the error need not be recorded, because the next request asks the storage anyway. A
-  // directory's timeout is recorded nevertheless, so that the lookup of the next name in the path fails at once.
-  // Otherwise a storage that does not answer would cost one timeout for each directory of the path.
+  // The lookup has failed, but replies with the known directory or symlink. Its error need not be saved for the
+  // thread's next request, because that request asks the backend anyway. A directory's timeout is saved nevertheless,
+  // so that the lookup of the next name in the path fails at once. Otherwise a backend that does not answer would cost
+  // one timeout for each directory of the path.
   if (known->kind == FileKind::directory && found.error().code == ErrorCode::timeout) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::in_ms(kDirectoryErrorMs)});
   }
@@ -146,8 +149,8 @@ Result<void> Resolver::take_lookup_error(NodeId id, pid_t thread) {
 }
 
 Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
-  // First try without the path's lock, which is not needed if the known node still matches the storage. An upload holds
-  // that lock, and a long upload must not delay `ls -l`.
+  // First try without the path's lock, which is not needed if the file or directory that this mount knows at the path
+  // is unchanged in the backend. An upload holds that lock, and a long upload must not delay `ls -l`.
   if (const std::optional<Node> known = nodes_.newest(path); known && !is_retrying(path, thread)) {
     Result<FileInfo> found = stat(path);
     if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
@@ -161,8 +164,8 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
   Result<FileInfo> found = stat(path);
   std::optional<FileContent> content;
   if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
-    // This thread's open has just failed with ESTALE, and the kernel retries it only once. Read the data now and
-    // reserve it, so that the second open succeeds even if the file changes again.
+    // This thread's open has just failed with ESTALE, and the kernel retries it only once. Read the data now and hold
+    // it for that retry, so that the second open succeeds even if the file changes again.
     Result<FileContent> read = read_for_open(services_.tree, path, found->size, OpenCheck::readable_to_end);
     found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
     if (read) content = *std::move(read);
@@ -176,8 +179,9 @@ Result<NodeInfo> Resolver::reuse_or_add(PathView path, const Result<FileInfo>& f
   const std::optional<Node> known = nodes_.newest(path);
   if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
 
-  // The stored file differs from the known node, but this mount may have caused the difference itself, for example with
-  // an upload that was applied although it returned an error. Keep the node in that case.
+  // The stored file differs from the version that this mount knows. But the mount may have caused the difference
+  // itself, for example with an upload that was applied although it returned an error. In that case it is still the
+  // same file, so keep its FUSE node.
   const bool storage_has_answered = found || is_missing(found);
   if (known && known->file && storage_has_answered) {
     RAGFS_ASSIGN_OR_RETURN(const PathLeadsTo target, known->file->match_lookup(path, found));
@@ -211,9 +215,10 @@ bool Resolver::is_retrying(PathView path, pid_t thread) {
   return found != retries_.end() && found->second.path.view() == path;
 }
 
-// Ends a thread's retry of a stale open only after the second failed lookup. If the lookup of a name that the kernel
-// already knew fails, the kernel sends a second lookup. That lookup may find a new file, and the open then follows, so
-// it must still reserve the data.
+// After an open has failed with ESTALE, the thread's lookups read the file's data in advance for the kernel's second
+// open. This function ends that behavior, but only after two lookups have failed. One failure is not enough: if the
+// lookup of a name that the kernel already knew fails, the kernel sends a second lookup. That lookup may find a new
+// file, and the open then follows.
 void Resolver::on_failed_lookup(pid_t thread) {
   const MutexLock lock(mutex_);
   const auto found = retries_.find(thread);

@@ -46,12 +46,14 @@ class Resolver {
   Resolver(const FileServices& services, NodeTable& nodes, RequestLoop& loop)
       : services_(services), nodes_(nodes), loop_(loop) {}
 
-  // Returns the node for the current version of `name`, and adds a reference to it. `thread` has made the system call.
-  // If the storage fails and the name has a known node, this returns that node as unconfirmed instead of an error,
-  // because an error would make the kernel drop the name and detach the bind mounts at and below it. The thread's next
-  // request for that node gets the error instead.
+  // Answers the kernel's lookup: returns the node (the entry of the NodeTable) for the current version of `name`, and
+  // adds a reference to it. `thread` has made the system call.
+  // If the backend fails but the name already has a node, this returns that node with `is_confirmed` false. An error
+  // would make the kernel drop the name and detach the bind mounts at and below it. The thread's next request for that
+  // node gets the error instead.
   Result<NodeInfo> look_up(Name name, pid_t thread);
-  // Returns and forgets the error that look_up() has postponed for this node and thread. Succeeds if there is none.
+  // If the backend fails during look_up(), the error is saved for the thread's next request. This function returns and
+  // forgets the error that was saved for `id` and `thread`. It succeeds if there is none.
   Result<void> take_lookup_error(NodeId id, pid_t thread);
   // Returns the node with its current attributes.
   // Errors: not_found for a directory that is gone. stale_handle if another kind of entry, such as a file, has taken
@@ -91,8 +93,8 @@ class Resolver {
   void on_failed_lookup(pid_t thread);
   std::optional<NodeInfo> reuse(const std::optional<Node>& node, const Result<FileInfo>& found);
   Result<NodeInfo> look_up_locked(PathView path, pid_t thread);
-  // Returns the known node of `path` if it is still the same file or directory, and otherwise adds a new node. `found`
-  // is the result of a stat of `path`, whose lock the caller must hold.
+  // Returns the NodeTable's existing node for `path` if the path still has the same file or directory, and otherwise
+  // adds a new node. `found` is the result of a stat of `path`. The caller must hold the lock of `path`.
   Result<NodeInfo> reuse_or_add(PathView path, const Result<FileInfo>& found, pid_t thread);
 
   const FileServices& services_;

@@ -103,7 +103,8 @@ Result<void> StagedFile::resize(uint64_t size) {
   return {};
 }
 
-// The new note is appended to the note file, so that the previous note stays intact if the process is killed meanwhile.
+// The note says where the staged changes belong. A new note is appended to the note file, so that the previous note
+// stays intact if the process is killed meanwhile.
 Result<void> StagedFile::mark_changed(std::string_view note) {
   const OwnedFd file = open_private(paths_.note, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW);
   if (!file) return staging_error(errno, paths_.note);
@@ -155,7 +156,7 @@ void StagingArea::recover(const std::string& id) {
 Result<void> StagingArea::prepare() {
   ::mkdir(directory_.c_str(), 0700);  // if this fails, create() below reports an error
   for (const std::string& id : ids_with_prefix(directory_, kOpenPrefix)) recover(id);
-  // Remove the notes whose data files the user has removed.
+  // Remove each note file whose staged data file the user has deleted. A note only says where that data belongs.
   for (const std::string& id : ids_with_prefix(directory_, kNotePrefix)) {
     const StagedPaths paths(directory_, id);
     if (!is_present(paths.open) && !is_present(paths.unsaved)) ::unlink(paths.note.c_str());

@@ -25,7 +25,8 @@
 
 namespace ragfs::fuse {
 
-// The host paths that belong to one ID.
+// The paths in the staging directory that belong to one staged file: its name while it is in use, its name after a
+// failed upload, and its note file.
 struct StagedPaths {
   StagedPaths(std::string_view directory, std::string_view id);
 
@@ -43,7 +44,7 @@ class StagedFile {
   StagedFile(const StagedFile&) = delete;
   StagedFile& operator=(const StagedFile&) = delete;
 
-  // The range must be within the file.
+  // Reads `size` bytes at `offset`. That range must be within the file.
   Result<Bytes> read(uint64_t offset, uint64_t size) const;
   // After an error, a part of `data` may have been written.
   Result<void> write(uint64_t offset, std::string_view data);
@@ -53,7 +54,7 @@ class StagedFile {
   // tells the user where the changes belong.
   Result<void> mark_changed(std::string_view note);
   // Call this after mark_changed(), when an upload has failed. It renames the file to unsaved-ID, and syncs the file
-  // and its note, so that they also survive a power failure. Returns the new path.
+  // and the note that says where its data belongs, so that they also survive a power failure. Returns the new path.
   Result<std::string> keep();
   // Undoes mark_changed() and keep(), so that the destructor removes the file.
   void mark_saved();
@@ -76,7 +77,8 @@ struct UnsavedFile {
 
 class StagingArea {
  public:
-  // `mount_point` distinguishes the unsaved files of mounts that share the directory.
+  // Several FUSE mounts may share `directory`. `mount_point` is used to tell which of the files there belong to this
+  // mount.
   StagingArea(std::string directory, std::string mount_point);
 
   // Creates the directory, and tests that a file can be created in it. It also cleans up after killed processes: their
@@ -85,8 +87,9 @@ class StagingArea {
   // Creates an empty staged file. `name` becomes a part of its ID, so that the user can recognize the file after a
   // failed upload. Errors: full, config.
   Result<std::unique_ptr<StagedFile>> create(std::string_view name) const;
-  // Lists the directory, and returns the unsaved-ID files of this mount point, including those of earlier mounts there.
-  // It also returns the files that prepare() has recovered from killed processes, whatever their mount point was.
+  // Returns the files in the staging directory whose data was not uploaded (named unsaved-ID) and that belong to this
+  // mount point, including those of earlier mounts there. It also returns the files that prepare() has recovered from
+  // killed processes, whatever their mount point was.
   std::vector<UnsavedFile> unsaved() const;
   const std::string& directory() const { return directory_; }
   const std::string& mount_point() const { return mount_point_; }

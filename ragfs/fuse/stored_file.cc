@@ -73,8 +73,9 @@ bool StoredFile::accept(const FileContent& content) {
 Result<void> StoredFile::open(PathView path, OpenCheck check) {
   if (pinned_) return {};
   const bool knows_version = !is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_;
-  // Check a known version again. Another program may have replaced the file while the cache has only a part of the old
-  // version, and the reader would then fail in the middle of the file.
+  // Even if the file's version is already known, check that the version is still readable. Another program may have
+  // replaced the file while the cache has only a part of the old version, and the reader would then fail in the middle
+  // of the file.
   const bool checks_again = check == OpenCheck::readable_to_end && state_ == State::current &&
                             tree_.traits(path).costs.at_least(CallCost::local_query);
   if (knows_version && !checks_again) return {};
@@ -161,8 +162,9 @@ void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerpri
 }
 
 void StoredFile::expect_upload(const Fingerprint& result) {
-  // Only the newest failed uploads are remembered. Each attempt starts with a match_version(), so a forgotten upload
-  // matters only if the storage applies it very late: after this many further uploads with other data have failed.
+  // A failed upload is remembered so that its result can be recognized if the backend applies it late. Only the newest
+  // 16 are remembered. Each new attempt first examines the stored version, so a forgotten upload matters only if the
+  // backend applies it after 16 further uploads with other data have failed.
   constexpr size_t kMaxExpectedUploads = 16;
   std::erase(expected_uploads_, result);
   if (expected_uploads_.size() == kMaxExpectedUploads) expected_uploads_.erase(expected_uploads_.begin());
@@ -181,8 +183,9 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
   if (!found) return state_ == State::absent ? Match::certain : Match::none;
   if (found->kind != FileKind::file) return Match::none;
   if (state_ == State::current && is_same_version(info_, *found)) {
-    // Without a version hash, is_same_version() has compared only the attributes. Our expected change may still have
-    // produced a new version, so call adopt(), which forgets the possibly outdated `version_`.
+    // If the version is not known, is_same_version() has compared only the size, time and permission bits. A rename or
+    // a change of attributes by this mount may have produced a new version even if those are equal. So call adopt(),
+    // which forgets the possibly outdated `version_`.
     if (expected_change_ && info_.version_hash == 0) adopt(*found, content_hash_);
     return Match::certain;
   }
@@ -204,15 +207,17 @@ StoredFile::Match StoredFile::compare_attributes(const FileInfo& found) {
 }
 
 Result<StoredFile::Match> StoredFile::compare_content(PathView path, const FileInfo& found) {
-  // The found version is ours if its data equals that of one of our failed uploads, or that of the known version.
+  // The version in the backend is our own file if its data equals the data of one of our failed uploads, or the data of
+  // the version that we already know.
   std::vector<Fingerprint> candidates = expected_uploads_;
   if (state_ != State::superseded && content_hash_) candidates.push_back({info_.size, content_hash_});
-  // If no candidate has the found size, the file need not be read.
+  // If neither our failed uploads nor our known version have the size of the stored file, it cannot be ours, and need
+  // not be read.
   if (std::ranges::count(candidates, found.size, &Fingerprint::size) == 0) return Match::none;
 
   const Result<uint64_t> hash = hash_version(path, found);
   if (failed_with(hash, ErrorCode::stale_handle)) return Match::none;  // replaced again since the stat
-  // If the file's new mode forbids reading it, its hash cannot be computed, so compare only the attributes.
+  // If the file's new permission bits forbid reading it, its hash cannot be computed, so compare only the attributes.
   if (failed_with(hash, ErrorCode::permission_denied) && tree_.stores_attributes(path)) {
     return compare_attributes(found);
   }

@@ -33,7 +33,8 @@ Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t si
 // Returns hash64() of all data.
 Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes = 16 << 20);
 
-// The known properties of a version that one of our own requests is expected to produce.
+// Describes the file that one of our own requests is expected to leave in the backend, so that we can later recognize
+// that file as ours.
 struct Fingerprint {
   uint64_t size = 0;
   std::optional<uint64_t> content_hash = {};
@@ -46,7 +47,7 @@ class StoredFile {
   enum class State : uint8_t {
     absent,      // a new file before its first upload
     current,     // the storage still has this version, as far as this mount knows
-    unnamed,     // a write has succeeded without returning its version
+    unnamed,     // our write has succeeded, but the backend did not return the new version
     superseded,  // another writer has replaced, moved or removed the file
   };
   // Whether a version that was found in the storage has this file's data. `probable` means that only the attributes
@@ -64,7 +65,7 @@ class StoredFile {
   // Errors of open(), read(), version() and learn_content_hash(): stale_handle if the storage no longer has this
   // version, and any error of the storage.
 
-  // Prepares for read(): pins a small file, or learns the version of a large file.
+  // Prepares for read(): loads all of a small file into memory, or learns the version of a large file.
   Result<void> open(PathView path, OpenCheck check);
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const;
   // Returns the version string that a conditional write needs (VersionCondition). Asks the storage if it is not known.
@@ -76,8 +77,8 @@ class StoredFile {
   bool accept(const FileContent& content);
   void unpin() { pinned_.reset(); }
 
-  // Adopts the version that our own write has produced. If `meta` has no version, the state usually becomes `unnamed`,
-  // and the next match_version() recognizes the new version by the fingerprint `written`.
+  // Records the version that our own write has produced as the current one. If `meta` has no version, the state usually
+  // becomes `unnamed`. The next match_version() then recognizes the new version by the size and hash in `written`.
   void on_written(PathView path, const FileMeta& meta, const Fingerprint& written);
   void on_superseded() { state_ = State::superseded; }
 
@@ -89,14 +90,16 @@ class StoredFile {
   // match_version() accepts a version that fits `result` as our own.
   void expect_upload(const Fingerprint& result);
   bool expects_upload() const { return !expected_uploads_.empty(); }
-  // Decides whether the path still has our file. `found` is a stat of the path, or empty if the path is missing. If
-  // `found` is the known version, an expected version, or a version with unchanged data, this object adopts it.
-  // Otherwise the state becomes `superseded`, except for a new file whose path is still missing.
-  // Errors: those of the storage; the object is then unchanged.
+  // Decides whether the path still has our file. `found` is a stat of the path, or empty if the path is missing. The
+  // file is ours if `found` is the known version, the expected result of one of our requests, or a version with
+  // unchanged data; `found` then becomes the known version. Otherwise the state becomes `superseded` (changed by
+  // another writer), except for a new file whose path is still missing.
+  // Errors: those of the backend; the object is then unchanged.
   Result<Match> match_version(PathView path, const std::optional<FileInfo>& found);
 
  private:
-  // The three compare functions adopt `found` as the current version if it matches.
+  // The three compare functions decide whether `found`, the version in the backend, is still our file. If so, they
+  // record it as the current version.
   Result<Match> compare(PathView path, const std::optional<FileInfo>& found);
   Match compare_attributes(const FileInfo& found);
   Result<Match> compare_content(PathView path, const FileInfo& found);
@@ -112,7 +115,8 @@ class StoredFile {
   std::string version_;
   // The hash of the data. open() also uses it to verify a cache hit of try_read(), which comes without a version.
   std::optional<uint64_t> content_hash_;
-  // The data of a pinned file. It does not include the bytes that this mount has appended since it was read.
+  // The data of a small file, which is held in memory while the file is open. It does not include the bytes that this
+  // mount has appended since the data was read.
   std::optional<Bytes> pinned_;
   mutable std::atomic<bool> is_gone_{false};
   std::optional<Fingerprint> expected_change_;

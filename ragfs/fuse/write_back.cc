@@ -54,8 +54,8 @@ void WriteBack::erase(NodeId id) {
 }
 
 Result<void> WriteBack::check_backlog() const {
-  // The backlog is limited because each waiting file holds a descriptor of its staged file, and may hold data in
-  // memory.
+  // The number of closed files that wait for their upload is limited, because each of them holds a descriptor of its
+  // staged file, and may hold data in memory.
   constexpr size_t kMaxClosedFiles = 1'000;
   const MutexLock lock(mutex_);
   if (closed_entries_ < kMaxClosedFiles) return {};
@@ -97,7 +97,7 @@ void WriteBack::upload(NodeId id) {
   // programs that use the file wait during the retries, and also during an attempt that hangs.
   constexpr int64_t kRetryMs = 1'000;
   const Result<LockedNode> node = resolver_.lock_between_appends(id, /*thread=*/-1);
-  if (!node) return;  // the node was closed and forgotten, or the mount is stopping
+  if (!node) return;  // the file is closed and no longer known, or the mount is stopping
   node->file->drop_if_abandoned(node->path);
   // The result is ignored, because flush() itself logs a failure, and keeps the changes for the next attempt.
   if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::implicit, Deadline::in_ms(kRetryMs));
@@ -134,7 +134,8 @@ size_t WriteBack::drain() {
   const Deadline deadline = Deadline::in_ms(kRetryMs);
   std::vector<Node> waiting = nodes_.within(PathView());
   std::erase_if(waiting, [](const Node& node) { return !node.file; });
-  // The backends that are considered down, each with its last error. Their remaining files are kept without an attempt.
+  // The backends that are considered down, each with its last error. No upload is attempted for their remaining files,
+  // whose data is left in the staging directory.
   std::unordered_map<const FileSystemTraits*, Error> outages;
   size_t failures = 0;
   // Each pass of this loop makes one attempt per file, so that a file that keeps failing cannot use up the retry period

@@ -31,7 +31,8 @@ class WriteBack {
   // staging directory, and the result is the number of such files. No other thread may use any File during this call.
   size_t drain();
 
-  // Call this after a writer has opened or closed `node`, with its path locked.
+  // Schedules the next background upload of the file `node`, or stops tracking the file if it is closed and has no
+  // pending changes. Call this after an open for writing and after its close, with the file's path locked.
   void update(const Node& node);
   // Call this before opening a file for writing.
   // Errors: io if 1,000 closed files are already waiting for their upload; the open must then be refused.
@@ -41,8 +42,9 @@ class WriteBack {
   // The interval between the uploads of an open file. A change should reach the storage within 30 s, and this interval
   // leaves half of that time for the upload itself.
   static constexpr int64_t kIntervalMs = 15'000;
-  // How long uploads are postponed to preserve the old content of a file that is being replaced. A file that still
-  // grows fast after this time may be a busy log, whose lines must be stored.
+  // While a program overwrites a file with a long copy, the periodic uploads are postponed, so that the backend keeps
+  // the old content instead of a partial copy. This constant limits that delay. A file that still grows fast after this
+  // time may be a busy log, whose lines must be stored.
   static constexpr int64_t kMaxReplacementMs = 300'000;
   static constexpr size_t kMaxThreads = 16;
 
@@ -50,7 +52,8 @@ class WriteBack {
     // The time of the next upload. It is never() while the file is queued or being uploaded.
     Deadline due;
     uint64_t size = 0;  // the file's size in bytes at the start of the current interval
-    // Until this time, is_being_copied() may postpone uploads in order to preserve the file's old content.
+    // Until this time, periodic uploads may be postponed while a copy overwrites the file, so that the backend keeps
+    // the old content instead of a partial copy.
     Deadline old_content_until = Deadline::in_ms(kMaxReplacementMs);
     bool is_closed = false;
     Backoff retries{/*first_ms=*/1'000, /*max_ms=*/kIntervalMs};

@@ -33,7 +33,8 @@ void Writers::remove(uint64_t inode, WriterId id) {
 }
 
 void Writers::add_author(Writer& writer, pid_t process) {
-  // The set grows while uploads fail, so it is bounded. Beyond the limit, kUnknownProcess makes every close upload.
+  // `authors` holds the processes whose writes are not uploaded yet. It grows while uploads fail, so it is bounded.
+  // Beyond the limit, kUnknownProcess is added instead, which makes a close by any process upload the file.
   constexpr size_t kMaxAuthors = 1'024;
   writer.authors.insert(writer.authors.size() < kMaxAuthors ? process : kUnknownProcess);
   writer.has_changed_file = true;
@@ -52,8 +53,8 @@ void Writers::on_write(uint64_t inode, Caller caller) {
   writer.known_thread = caller.thread;
 }
 
-// An ftruncate() by the opener does not count as a write. As after O_TRUNC, the opener has probably not written its
-// data yet, so closing one of several copies of its descriptor must not upload.
+// An ftruncate() by the process that opened the file does not count as a write. As after O_TRUNC, that process has
+// probably not written its data yet, so closing one of several copies of its descriptor must not upload.
 void Writers::on_resize(uint64_t inode, Caller caller) {
   if (caller.writer == kNoWriter) return;
   const pid_t process = find_process(caller.thread).id;
@@ -98,8 +99,8 @@ bool Writers::uploads_at_close(uint64_t inode, Caller caller) {
     const Writer& writer = get(inode, caller.writer);
     if (writer.authors.contains(closer) || writer.authors.contains(kUnknownProcess)) return true;
     if (closer != writer.opener) return false;
-    // If nothing was changed through this writer, as with `touch`, and the file has another writer, do not upload. The
-    // upload would store that other writer's unfinished file.
+    // Do not upload if nothing was changed through this open of the file, as with `touch`, and the file has a second
+    // open for writing. The upload would store the unfinished data of that second open.
     if (!writer.has_changed_file && by_inode_[inode].size() > 1) return false;
   }
   return !has_copy(inode, caller);
@@ -108,7 +109,8 @@ bool Writers::uploads_at_close(uint64_t inode, Caller caller) {
 bool Writers::has_copy(uint64_t inode, Caller caller) {
   {
     const MutexLock lock(mutex_);
-    // With several writers, /proc cannot show whether a remaining descriptor belongs to this writer or to another.
+    // If the file has been opened for writing several times, /proc cannot show from which of those opens a remaining
+    // descriptor comes.
     if (by_inode_[inode].size() > 1) return false;
   }
   return device_ != 0 && has_writable_descriptor(caller.thread, device_, inode);

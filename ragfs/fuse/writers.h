@@ -27,7 +27,7 @@
 
 namespace ragfs::fuse {
 
-// The thread that has made a system call, and the writer that it has used.
+// The thread that has made a system call, and the ID of the open for writing whose descriptor it has used.
 struct Caller {
   pid_t thread = 0;
   WriterId writer = kNoWriter;
@@ -40,10 +40,11 @@ class Writers {
   // `device` is the st_dev of the mount. Without this call, every close uploads.
   void start(dev_t device) { device_ = proc_shows_callers() ? device : 0; }
 
-  // Registers a new writer that `thread` has opened. `flags` are those of open(2). `unknown_appends` is the present
-  // count from File::Status, so that the writer is told only about later appends with an unknown outcome.
+  // Registers a new writer, which is one open(2) for writing, made by `thread` with `flags`. `unknown_appends` is the
+  // number of the file's appends so far that may or may not have been stored. The writer will get an error only for
+  // later appends of that kind.
   WriterId add(uint64_t inode, int flags, pid_t thread, uint64_t unknown_appends);
-  // Whether any process has written through this writer since the writer's last close that uploaded the file.
+  // Whether any process has written through the open file `id` since the last close(2) of `id` that uploaded the file.
   bool awaits_close(uint64_t inode, WriterId id);
   void remove(uint64_t inode, WriterId id);
 
@@ -52,26 +53,27 @@ class Writers {
   void on_write(uint64_t inode, Caller caller);
   void on_resize(uint64_t inode, Caller caller);
   // Records the write of a memory-mapped page. The kernel does not say which process has changed the page, so the write
-  // is attributed to the opener of every writer with O_RDWR.
+  // is attributed to every process that has opened the file with O_RDWR.
   void on_mapped_write(uint64_t inode);
   void on_uploaded(uint64_t inode, WriterId id);
 
-  // Records that a close or an fsync of this writer has failed with `error_number`. last_errno() returns that number.
-  // It returns 0 before the first failure, and again after on_uploaded().
+  // Records that a close or an fsync of the open file `id` has failed with `error_number`. last_errno() returns that
+  // number. It returns 0 before the first failure, and again after on_uploaded().
   void on_failure(uint64_t inode, WriterId id, int error_number);
   int last_errno(uint64_t inode, WriterId id);
 
   // Returns whether this close must upload, by the rules at the top of this file. The caller need not hold the lock of
   // the path, so a close that does not upload never waits for an upload in progress.
   bool uploads_at_close(uint64_t inode, Caller caller);
-  // Whether the closing process is known to keep another descriptor of this writer.
+  // Whether the closing process is known to keep a duplicate of the descriptor that it is closing.
   bool has_copy(uint64_t inode, Caller caller);
-  // Whether the program may never see the result of this close. That is so if the process is exiting, or if the opener
-  // still has a copy of the descriptor, because the close may then be part of a dup2(), which discards errors.
+  // Whether the program may never see the result of this close. That is so if the process is exiting, or if it opened
+  // the file and still has a copy of the descriptor. In the second case, the close may be part of a dup2(), which
+  // discards errors.
   bool may_lose_result(uint64_t inode, Caller caller);
 
-  // `unknown_appends` is the file's count of appends with an unknown outcome (File::Status). Returns whether that count
-  // has risen since the writer was added, or since its last acknowledge_appends().
+  // `unknown_appends` is the number of the file's appends that may or may not have been stored. Returns whether that
+  // number has risen since the open file `id` was added, or since its last acknowledge_appends().
   bool has_unknown_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
   void acknowledge_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
 
@@ -82,7 +84,7 @@ class Writers {
     uint64_t unknown_appends = 0;
     bool has_changed_file = false;
     int last_errno = 0;
-    std::set<pid_t> authors = {};  // the processes that have written since on_uploaded()
+    std::set<pid_t> authors = {};  // the processes that have written since a close last uploaded the file
     // A thread whose process is already in `authors`. Further writes by this thread need not read /proc.
     pid_t known_thread = -1;
   };
@@ -94,8 +96,8 @@ class Writers {
   dev_t device_ = 0;
   Mutex mutex_;
   WriterId last_id_ RAGFS_GUARDED_BY(mutex_) = kNoWriter;
-  // The writers are grouped by inode number and not by node. One path can have several nodes with the same inode
-  // number, and /proc shows only that number.
+  // The opens for writing are grouped by inode number and not by FUSE node ID. One path can have several node IDs with
+  // the same inode number, and /proc shows only that number.
   std::map<uint64_t, std::map<WriterId, Writer>> by_inode_ RAGFS_GUARDED_BY(mutex_);
 };
 

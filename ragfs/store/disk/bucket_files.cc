@@ -20,8 +20,8 @@ int BucketFiles::read_meta(uint32_t id, std::optional<BucketMeta>& meta) {
   return result;
 }
 
-// Deletes the meta file first. If the process crashes before the data file is deleted, the next recovery finds a data
-// file without a meta file, and deletes it.
+// Deletes the bucket's meta file, the list of its records, before its data file. If the process crashes before the data
+// file is deleted, the next recovery finds a data file without a meta file, and deletes it.
 void BucketFiles::remove(uint32_t id) {
   int result = io_.unlink(bucket_meta_name(id));
   if (result == 0) result = io_.fsync_directory();
@@ -57,7 +57,8 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
       // If the meta file cannot be renamed, this function returns false, and the caller must handle the bucket. If only
       // the data file cannot be renamed, this function may return true, and the caller then does nothing. In that case,
-      // register the bucket as a stray here, so that a later purge deletes the data file.
+      // register the bucket here as a stray (one whose files remain although it is out of service), so that a later
+      // purge deletes the data file.
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
       if (result != -ENOENT && meta_gone) keep_as_stray(id, result);
       continue;
@@ -83,7 +84,8 @@ bool BucketFiles::remove_one_quarantined() {
   }
   if (const int result = io_.unlink(file.first); result < 0 && result != -ENOENT) {
     const MutexLock lock(mutex_);
-    // Put the file at the front. Files are taken from the back, so later calls try the other files first.
+    // The deletion has failed, so put the file back, at the front of the list. Files are taken from the back, so later
+    // calls try the other files first.
     quarantined_.insert(quarantined_.begin(), std::move(file));
     return false;
   }
@@ -103,8 +105,9 @@ void BucketFiles::add_stray(uint32_t id) {
   has_strays_.store(true);
 }
 
-// Works on a copy of strays_, and removes a bucket from strays_ only when the deletion of its files is durable.
-// Otherwise a concurrent caller could see an empty list, and wrongly conclude that no stray is left on the disk.
+// Deletes the strays: the buckets that are not in the index but may still have files. It works on a copy of strays_,
+// and removes a bucket from strays_ only when the deletion of its files is durable. Otherwise a concurrent caller could
+// see an empty list, and wrongly conclude that no stray is left on the disk.
 int BucketFiles::remove_strays() {
   std::vector<uint32_t> strays;
   {

@@ -35,30 +35,35 @@ class BucketFiles {
 
   const Hash128& store() const { return store_; }
 
-  // Returns 0 or a negated errno. `meta` stays empty if the file is damaged or belongs to another bucket or directory.
+  // Reads the meta file of the bucket `id`, which lists the bucket's records. Returns 0 or a negated errno. `meta`
+  // stays empty if the file is damaged or belongs to another bucket or directory.
   int read_meta(uint32_t id, std::optional<BucketMeta>& meta);
-  // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if any of them may remain.
+  // Deletes the files of a bucket that is not in the index. If any of them may remain, the bucket is registered as a
+  // stray, so that remove_strays() tries again.
   void remove(uint32_t id);
 
-  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its original name. A later run
-  // could then recover the bucket, so the caller must call add_stray() or stop using the directory.
+  // Takes a damaged bucket out of service by renaming its files to `*.bad`. Returns false if the meta file, which lists
+  // the bucket's records, may still have its original name. A later run could then load the bucket, so the caller must
+  // register it with add_stray(), or stop using the directory.
   bool quarantine(uint32_t id, std::string_view reason);
   void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
-  // Tries to delete one quarantined file. Returns false if there is no such file, or if the deletion fails. After a
-  // failure, the file stays registered, so that a later call tries again.
+  // Tries to delete one quarantined file, a damaged file that was renamed to `*.bad`. Returns false if there is no such
+  // file, or if the deletion fails. After a failure, the file stays registered, so that a later call tries again.
   bool remove_one_quarantined();
   bool has_quarantined() const;
   uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }
 
   void add_stray(uint32_t id);
-  // Calls add_stray(), and logs why the bucket's files remain. `result` is the negated errno of the call that failed.
+  // Registers the bucket as a stray, one whose files remain although it is not in the index, and logs why they remain.
+  // `result` is the negated errno of the call that failed.
   void keep_as_stray(uint32_t id, int result);
   bool has_strays() const { return has_strays_.load(); }
-  // Tries to delete all stray buckets. Returns 0, or the negated errno of the last failure.
+  // Tries to delete the files of all stray buckets, which are on the disk but not in the index. Returns 0, or the
+  // negated errno of the last failure.
   int remove_strays();
 
  private:
-  // Returns 0 or a negated errno. A missing file is not an error.
+  // Deletes the bucket's data file and temporary file. Returns 0 or a negated errno. A missing file is not an error.
   int unlink_all_but_meta(uint32_t id);
 
   const std::string directory_;
@@ -68,10 +73,11 @@ class BucketFiles {
   DiskCounters& counters_;
 
   mutable Mutex mutex_;
-  std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);  // name, file size
+  // The name and the size in bytes of each damaged file that was renamed to `*.bad`.
+  std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);
   std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
   std::atomic<uint64_t> quarantined_bytes_{0};
-  std::atomic<bool> has_strays_{false};  // written under mutex_
+  std::atomic<bool> has_strays_{false};  // whether strays_ is non-empty; written under mutex_
 };
 
 }  // namespace ragfs

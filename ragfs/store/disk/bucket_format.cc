@@ -136,7 +136,8 @@ TombstoneHeader make_tombstone_header(const Hash128& store) {
 
 Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generation) {
   Tombstone tombstone{hash, generation, 0};
-  // Seed the checksum with the directory's ID, so that a tombstone from another directory fails the checksum test.
+  // Seed the checksum with the directory's ID, so that a tombstone (a logged delete) from another directory fails the
+  // checksum test.
   tombstone.checksum = hash64(checksummed_bytes(tombstone), store.low);
   return tombstone;
 }

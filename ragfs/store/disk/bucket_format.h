@@ -130,7 +130,8 @@ struct TombstoneHeader {
 };
 static_assert(sizeof(TombstoneHeader) == 32, "on disk: raise kDiskFormatVersion");
 
-// Deletes all records of `hash` up to and including `generation`.
+// A logged delete. It deletes the records whose key has the hash `hash` and whose generation is at most `generation`. A
+// newer record of a key has a higher generation.
 struct Tombstone {
   uint64_t hash = 0;
   uint64_t generation = 0;
@@ -143,9 +144,10 @@ Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generatio
 
 enum class TombstoneLogState : uint8_t {
   intact,
-  // The log ends in a partial tombstone or in zeros, after an interrupted write. All earlier tombstones are valid.
+  // The log of deletes ends in a partial tombstone (one logged delete) or in zeros, after an interrupted write. All
+  // earlier tombstones are valid.
   torn,
-  damaged,  // tombstones may have been lost
+  damaged,  // the log is corrupt, so logged deletes may have been lost
 };
 struct DecodedTombstones {
   TombstoneLogState state = TombstoneLogState::intact;
@@ -158,11 +160,15 @@ DecodedTombstones decode_tombstones(std::string_view bytes, const Hash128& store
 struct OwnerRecord {
   uint32_t magic = 0;
   uint32_t version = 0;
-  Hash128 store;              // random ID; replaced at an attach, or if OWNER is missing
-  Hash128 unused{};           // may have any value
-  uint64_t start_number = 0;  // number of runs so far; forms the high bits of this run's generations
-  uint64_t boot_hash = 0;     // hash of the kernel's boot ID; recovery does not use it
-  uint32_t clean = 0;         // 1 after a clean shutdown
+  // The random ID of the cache directory. A new ID is chosen when an operator attaches the disk again, or if the file
+  // OWNER is missing.
+  Hash128 store;
+  Hash128 unused{};  // not used; a reader accepts any value
+  // How often the directory has been opened so far. It forms the high bits of each record's generation number, so that
+  // the records of this run count as newer than those of earlier runs.
+  uint64_t start_number = 0;
+  uint64_t boot_hash = 0;  // hash of the kernel's boot ID; recovery does not use it
+  uint32_t clean = 0;      // 1 after a clean shutdown
   uint32_t reserved = 0;
   uint64_t checksum = 0;
 };

@@ -28,7 +28,8 @@ struct Bucket {
   uint32_t id = 0;
   uint64_t data_bytes = 0;
   uint64_t meta_bytes = 0;
-  uint64_t oldest_generation = 0;  // the lowest generation of its records
+  // The lowest generation of the bucket's records. An older record has a lower generation.
+  uint64_t oldest_generation = 0;
   // True if a read of the data file got ENOENT, or if the bucket was evicted. Later reads of the bucket are then misses
   // without a system call.
   std::atomic<bool> gone{false};
@@ -39,7 +40,8 @@ class BucketSet {
   BucketSet(DiskIo& io, DiskCounters& counters, size_t max_open, bool direct)
       : io_(io), counters_(counters), max_open_(max_open), direct_(direct) {}
 
-  // `records` is the number of records, which determines the size of the meta file.
+  // Puts a bucket into service. `records` is the number of its records, from which the size of its meta file is
+  // computed.
   void add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation);
   // Returns the bucket, or nullptr if it is not in service. Sets `open_fd` to the cached descriptor of its data file,
   // if that file is open.
@@ -56,8 +58,9 @@ class BucketSet {
 
   uint64_t bytes() const;
   size_t count() const;
-  // Returns the lowest generation of any record in these buckets, or UINT64_MAX if there are no buckets. A tombstone (a
-  // logged delete) with a lower generation therefore deletes none of their records.
+  // Returns the lowest generation (the number that orders records by age) of any record in these buckets, or UINT64_MAX
+  // if there are no buckets. A tombstone (a logged delete) with a lower generation therefore deletes none of their
+  // records.
   uint64_t oldest_generation() const;
   bool direct() const { return direct_.load(std::memory_order_relaxed); }  // true if data files use O_DIRECT
   // Switches to buffered I/O permanently, and counts the switch.

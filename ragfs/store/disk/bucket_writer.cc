@@ -41,8 +41,9 @@ Result<size_t> BucketWriter::write(std::span<const DiskRecord> records,
   std::vector<MetaEntry> entries;
   entries.reserve(records.size());
   if (const int result = write_data(id, records, entries, data_bytes); result < 0) return abort_bucket(id, result);
-  // Leave the records that were deleted meanwhile out of the meta file. Such a delete may have logged no tombstone, so
-  // a restart would recover the record if the meta file listed it.
+  // Leave the records that were deleted meanwhile out of the meta file, which lists the records that a restart loads. A
+  // delete during this write may not be in the log of deletes, so a restart would bring the record back if the meta
+  // file listed it.
   std::vector<MetaEntry> live;
   for (size_t i = 0; i < records.size(); ++i) {
     const MetaEntry& entry = entries[i];
@@ -138,8 +139,8 @@ size_t BucketWriter::add_to_index(uint32_t id, uint64_t data_bytes, std::span<co
 std::unexpected<Error> BucketWriter::abort_bucket(uint32_t id, int result) {
   counters_.add(DiskCounter::write_failures);
   files_.remove(id);
-  // Wake the reclaimer's thread if the disk should be tested (record_failed_write() returns true) or if it is full.
-  // That thread runs the test, and also frees space.
+  // Wake the Reclaimer's background thread if the disk is full, or if the error calls for a test of the disk
+  // (record_failed_write() returns true). That thread runs the test, and also frees space.
   if (prober_.record_failed_write(result) || result == -ENOSPC) reclaimer_.wake();
   if (result == -EDQUOT) reclaimer_.on_quota_exceeded();
   if (result == -ECANCELED) return status_.unavailable();  // the disk is fenced

@@ -53,7 +53,7 @@ class BucketWriter {
   // size to preallocate, and this function sets it to the size of the written file.
   int write_data(uint32_t id, std::span<const DiskRecord> records, std::vector<MetaEntry>& entries, uint64_t& bytes);
   int publish_meta(uint32_t id, std::string_view meta);
-  // Returns the number of records that became readable.
+  // Adds the written bucket's records to the index. Returns the number of records that became readable.
   size_t add_to_index(uint32_t id, uint64_t data_bytes, std::span<const MetaEntry> entries);
   // Cleans up after a failed write and returns the error for the caller.
   std::unexpected<Error> abort_bucket(uint32_t id, int result);

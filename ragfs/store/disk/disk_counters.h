@@ -15,26 +15,27 @@ enum class DiskCounter : uint8_t {
   hits,
   misses,  // all misses, including those that the counters from `expired` to `reads_skipped` count
   expired,
-  corrupt_records,  // reads that found a wrong checksum, key length or generation
+  corrupt_records,  // reads whose record had a wrong checksum, key length or generation number
   vanished_files,   // reads that found the data file missing
   read_errors,      // reads whose system call failed
   short_reads,      // reads that reached the end of the data file before the end of the record
   read_timeouts,
-  reads_shed,     // reads rejected because the queue was full or the disk was stalled (read_progress.h)
-  reads_skipped,  // reads not served because the tier was fenced, suspended or closed (disk_status.h)
+  reads_shed,     // reads rejected because the queue was full, or the disk had stopped completing reads
+  reads_skipped,  // reads not served because the disk was fenced or hung, or the tier was closed
   buckets_written,
   records_written,
   bytes_written,   // bytes written to data files and meta files
-  payload_bytes,   // the part of bytes_written in records that became readable
-  write_failures,  // buckets that could not be written
+  payload_bytes,   // the total size of the written records that were added to the index
+  write_failures,  // batches of records (buckets) that could not be written
   // Buckets that were not written because eviction did not free enough space.
   writes_without_space,
   buckets_evicted,
   records_evicted,
-  records_reinserted,  // records of evicted buckets that had a hit, and were offered for writing again
+  // Records that were offered for writing again when their bucket was evicted, because they had had a hit.
+  records_reinserted,
   recovered_records,
   quarantined_buckets,
-  recovery_skipped,  // buckets that recovery could not read and left unchanged
+  recovery_skipped,  // buckets that could not be read at start-up, and were left unchanged
   stray_buckets,     // buckets that are not in the index but may remain on disk
   orphans_removed,   // files of interrupted writes that recovery has deleted
   direct_fallbacks,  // switches from O_DIRECT to buffered I/O

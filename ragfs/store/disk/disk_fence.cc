@@ -12,8 +12,9 @@
 namespace ragfs {
 
 namespace {
-constexpr int64_t kLogIntervalNs = 1'000'000'000;  // rate limit for disk_error_not_fenced
-}
+// The minimum time between two log lines about an error that did not fence the disk.
+constexpr int64_t kLogIntervalNs = 1'000'000'000;
+}  // namespace
 
 DiskFence::DiskFence(PosixFiles& files, Config config) : files_(files), config_(std::move(config)) {
   const int fd = retry_interrupted(
@@ -48,8 +49,8 @@ void DiskFence::report(DiskOp op, int sys_errno, std::string_view path) {
   if (!pending_.due) {
     pending_ = {true, write_kind, op, sys_errno, std::string(path)};
   } else {
-    // A check is already requested, and will cover this error too. That check must call syncfs if any of the errors
-    // that it covers came from a modifying call.
+    // A health check of the disk is already requested, and will cover this error too. That check must call syncfs if
+    // any of the errors that it covers came from a modifying call.
     pending_.write_kind |= write_kind;
   }
   changed_.notify_all();
@@ -80,7 +81,8 @@ std::optional<DiskFence::CheckRequest> DiskFence::wait_for_request() {
     const Deadline until =
         deferred_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
     changed_.wait_until(mutex_, until);
-    // If the rate limit made an earlier check skip its syncfs, repeat that check now that the interval has ended.
+    // syncfs may run only once per interval. If an earlier check of the disk had to skip its syncfs for that reason,
+    // repeat the check once the interval has ended.
     if (deferred_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = deferred_;
   }
   if (stopping_) return std::nullopt;
@@ -94,8 +96,8 @@ void DiskFence::run() {
     if (!fenced()) check(*next);
     const MutexLock lock(mutex_);
     checking_ = false;
-    // After a fence, drop the deferred request. No check runs any more that would clear it, so wait_for_request() would
-    // return it again and again, and this loop would spin.
+    // Once the disk is fenced, drop the request for a postponed check. Only a check would clear that request, and
+    // checks no longer run. wait_for_request() would therefore return it again and again, and this loop would spin.
     if (fenced()) deferred_ = CheckRequest{};
     changed_.notify_all();
   }
@@ -144,7 +146,9 @@ void DiskFence::check(const CheckRequest& pending) {
     synced = true;
   }
   const int stat_errno = stat_directory();
-  const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;  // success (0) is in the class `ignore`
+  // The disk is dead if the stat has failed with a disk error. The class `ignore` covers success (0) and harmless
+  // errors.
+  const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;
 
   uint64_t skipped = 0;
   {
@@ -181,8 +185,8 @@ bool DiskFence::release_handle() {
   if (!fence_rule(FenceRule::kHandleClosed)) return false;
   OwnedFd handle;  // closed after the lock is released
   const MutexLock lock(mutex_);
-  // Keep the descriptor open while a check is running, because the check uses it. The next DiskShard::tick() then calls
-  // this function again.
+  // Keep the descriptor open while a health check of the disk is running, because the check uses it. The next
+  // DiskShard::tick() then calls this function again.
   if (!fenced() || checking_) return false;
   handle = std::move(handle_);
   return true;

@@ -50,10 +50,12 @@ inline void store_log(const StoreLog& log, std::string_view line) {
 }
 
 struct FenceReason {
-  // The reason that is given when an operator drains the disk. A drain is no failure, so fence() does not log it.
+  // The reason that is given when an operator takes a healthy disk out of service (a drain). That is no failure, so
+  // fence() does not log it.
   static constexpr std::string_view kDrained = "drained";
 
-  std::string reason;  // for example "errno", "check" or kDrained; empty if not fenced
+  // Why the disk was fenced, for example "errno", "check" or kDrained. It is empty if the disk is not fenced.
+  std::string reason;
   DiskOp op = DiskOp::open;
   int sys_errno = 0;
 };
@@ -63,10 +65,10 @@ struct FenceStats {
   uint64_t check_ns = 0;
   uint64_t syncfs_calls = 0;
   uint64_t syncfs_deferred = 0;  // syncfs calls that the rate limit has postponed
-  uint64_t checks_skipped = 0;   // errors reported while a check was running
-  uint64_t checks_passed = 0;    // checks that did not fence
-  // The time from the first error to the fence. Errors before the last check that passed do not count. It is 0 if the
-  // disk is not fenced.
+  uint64_t checks_skipped = 0;   // errors reported while a health check of the disk was already running
+  uint64_t checks_passed = 0;    // health checks that found the disk working
+  // The time from the first I/O error until the disk was fenced, or 0 if it is not fenced. An error does not count if a
+  // health check found the disk working after it.
   int64_t fenced_after_ns = 0;
 };
 
@@ -80,9 +82,10 @@ class DiskFence {
     std::function<void()> on_fence;  // called at the fence, at most once; must not block
   };
 
-  // Opens a descriptor of the directory for the checks. If that fails, the checks use the directory's path instead.
+  // Opens a descriptor of the cache directory, on which the disk's health checks call fstat(). If the open fails, the
+  // checks use the directory's path instead.
   DiskFence(PosixFiles& files, Config config);
-  // Waits for a running check, even if it hangs.
+  // Waits for a running health check of the disk, even if that check hangs.
   ~DiskFence();
   DiskFence(const DiskFence&) = delete;
   DiskFence& operator=(const DiskFence&) = delete;
@@ -90,16 +93,16 @@ class DiskFence {
   bool fenced() const noexcept { return fenced_.load(std::memory_order_acquire); }
   // Reports a failed system call. `path` is used for logging only.
   void report(DiskOp op, int sys_errno, std::string_view path);
-  // Fences the directory without a check. Idempotent.
+  // Takes the disk out of service at once, without first checking its health. Idempotent.
   void fence(std::string_view reason, DiskOp op, int sys_errno);
-  // Returns the monotonic start time of the running check, or 0 if no check is running. The caller uses it to detect a
-  // check that hangs.
+  // Returns the monotonic start time of the running health check of the disk, or 0 if no check is running. The caller
+  // uses it to detect a check that hangs.
   int64_t check_began_ns() const noexcept { return check_began_ns_.load(std::memory_order_relaxed); }
-  // Waits until no check is running or requested. It does not wait for a check that the rate limit of syncfs has
-  // postponed. Returns false on timeout.
+  // Waits until no health check of the disk is running or requested. It does not wait for a check that the rate limit
+  // of syncfs has postponed. Returns false on timeout.
   bool wait_idle(Deadline deadline);
-  // After a fence, closes the directory descriptor so that the file system can be unmounted. Returns false if
-  // it stays open because a check is running.
+  // After a fence, closes the directory descriptor so that the file system can be unmounted. Returns false if it stays
+  // open because a running health check still uses it.
   bool release_handle();
 
   FenceReason reason() const;
@@ -109,14 +112,16 @@ class DiskFence {
  private:
   struct CheckRequest {
     bool due = false;
-    bool write_kind = false;  // a failed call could modify the file system, so the check needs syncfs
+    // The failed call was of a kind that can modify the file system, so the health check must call syncfs first.
+    bool write_kind = false;
     DiskOp op = DiskOp::open;
     int sys_errno = 0;
     std::string path;
   };
 
   void run();
-  // Takes the next request and sets `checking_`. Returns nullopt once the destructor has begun.
+  // Waits for the next request to check the disk's health, takes it, and sets `checking_`. Returns nullopt once the
+  // destructor has begun.
   std::optional<CheckRequest> wait_for_request() RAGFS_EXCLUDES(mutex_);
   void check(const CheckRequest& pending);
   int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
@@ -137,15 +142,16 @@ class DiskFence {
   bool checking_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t next_sync_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // A check to repeat at next_sync_ns_, because the rate limit made it skip its syncfs.
+  // A health check of the disk that must be repeated at next_sync_ns_, because the rate limit of syncfs made it skip
+  // that call.
   CheckRequest deferred_ RAGFS_GUARDED_BY(mutex_);
-  // The monotonic time of the first error since the last check that passed; 0 = no such error.
+  // The monotonic time of the first I/O error since a health check last found the disk working; 0 = no such error.
   int64_t first_failure_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   FenceReason reason_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
   int64_t next_log_ns_ = 0;  // used only by checker_
-  // Runs the checks. The thread exists for the lifetime of this object, so that a check is possible even when the
-  // process cannot start another thread.
+  // Runs the health checks of the disk. The thread exists for the lifetime of this object, so that a check is possible
+  // even when the process cannot start another thread.
   Thread checker_;
 };
 

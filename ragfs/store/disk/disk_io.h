@@ -33,8 +33,8 @@ class DiskIo {
   // After a fence, closes the directory descriptor. Returns false while calls are in flight; the caller retries later.
   bool close_directory() {
     // Read the counter with fetch_add(0), because a read-modify-write, unlike a load, synchronizes with the later
-    // increments in invoke(). A call that starts after this point therefore sees the fence, and does not use the
-    // descriptor that is closed here.
+    // increments in invoke(). A system call that starts after this point therefore sees that the disk is fenced, and
+    // does not use the descriptor that is closed here.
     if (in_flight_.fetch_add(0) != 0) return false;
     directory_.close();
     return true;
@@ -61,7 +61,7 @@ class DiskIo {
   // Calls fallocate() to speed up the writes to a new file. Its errors are ignored, because the following writes will
   // report any real problem.
   void preallocate(int fd, uint64_t bytes);
-  // `fd` must have been opened with O_APPEND.
+  // Appends `data` to the file `fd`, which must have been opened with O_APPEND.
   ssize_t append(int fd, std::string_view data, std::string_view name);
   int fdatasync(int fd, std::string_view name);
   int fsync_directory();

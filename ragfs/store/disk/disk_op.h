@@ -34,7 +34,7 @@ bool is_write_kind(DiskOp op);
 
 enum class ErrnoClass : uint8_t {
   ignore,     // concerns one file or this process (ENOSPC, ENOENT, EMFILE, ...)
-  check,      // may indicate a disk failure; DiskFence runs a check
+  check,      // may indicate a disk failure, so DiskFence tests the disk with fstat()
   fence_now,  // the device is gone or read-only
 };
 // `sys_errno` is a positive errno. The value 0 (success) is classified as `ignore`.

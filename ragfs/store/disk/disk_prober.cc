@@ -49,9 +49,9 @@ int probe_once(DiskIo& io, bool direct_io) {
 int probe_disk(DiskIo& io, bool direct_io) {
   int result = probe_once(io, direct_io);
   if (result == -EINVAL && direct_io) return probe_disk(io, /*direct_io=*/false);  // O_DIRECT is not supported
-  // Repeat the probe after an error that may indicate a disk failure (ErrnoClass::check), because another attempt may
-  // avoid a bad block. Do not repeat it after EBADMSG, although that errno is in the same class: a disk that has
-  // returned wrong data once fails the probe.
+  // Repeat the test after an error that may indicate a disk failure (ErrnoClass::check), because another attempt may
+  // avoid a bad block. EBADMSG is in the same class, but here it means that the data read back was wrong. The test is
+  // not repeated then, because a disk that has returned wrong data once counts as failed.
   for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
        ++attempt) {
     result = probe_once(io, direct_io);
@@ -59,8 +59,9 @@ int probe_disk(DiskIo& io, bool direct_io) {
   return result;
 }
 
-// Does not reset the count once it has reached the threshold for a probe. Otherwise a read from a healthy part of the
-// disk, completing just before the probe starts, would cancel the probe.
+// A good read resets the count of consecutive bad reads, but not once that count is high enough to request a probe (a
+// write and read-back test of the disk). Otherwise a read from a healthy part of the disk, completing just before the
+// probe starts, would cancel the probe.
 void DiskProber::record_good_read() {
   uint32_t bad = consecutive_bad_reads_.load(std::memory_order_relaxed);
   while (bad != 0 && bad < kBadReadsBeforeProbe && !consecutive_bad_reads_.compare_exchange_weak(bad, 0)) {
@@ -71,7 +72,8 @@ bool DiskProber::record_bad_read() { return consecutive_bad_reads_.fetch_add(1) 
 
 bool DiskProber::record_failed_write(int result) {
   if (errno_class(-result) != ErrnoClass::check) return false;
-  consecutive_bad_reads_.store(kBadReadsBeforeProbe);  // raise the count to the threshold that requests a probe
+  // Request a test of the disk, by raising the count of bad reads to its threshold.
+  consecutive_bad_reads_.store(kBadReadsBeforeProbe);
   return true;
 }
 

@@ -24,8 +24,9 @@
 
 namespace ragfs {
 
-// Runs one probe in the directory of `io`. I/O errors are retried, because another attempt may avoid a bad block.
-// Returns 0, -EBADMSG if the data read back differs, or the negated errno of the failed call.
+// Runs one probe, a write and read-back test of the disk, in the directory of `io`. I/O errors are retried, because
+// another attempt may avoid a bad block. Returns 0, -EBADMSG if the data read back differs, or the negated errno of the
+// failed call.
 int probe_disk(DiskIo& io, bool direct_io);
 
 class DiskProber {
@@ -34,16 +35,18 @@ class DiskProber {
              const BucketSet& buckets)
       : config_(config), log_(log), io_(io), fence_(fence), status_(status), buckets_(buckets) {}
 
-  // Resets the count of consecutive bad reads, unless a probe is already due.
+  // Resets the count of consecutive bad reads, unless they have already caused a request to test the disk.
   void record_good_read();
-  // record_bad_read() and record_failed_write() return true if a probe is due. The caller must then wake the thread
-  // that calls probe_if_due().
+  // record_bad_read() and record_failed_write() return true if the disk should now be tested. The caller must then wake
+  // the thread that calls probe_if_due().
   [[nodiscard]] bool record_bad_read();
   [[nodiscard]] bool record_failed_write(int result);  // `result` is the negated errno
 
-  // Runs a probe if one has been requested, but at most once in 10 s. Fences the disk if the probe fails.
+  // Tests the disk by writing a file and reading it back, if such a test has been requested, but at most once in 10 s.
+  // Fences the disk if the test fails.
   void probe_if_due();
-  // Runs a probe now, and leaves it to the caller to act on the result. See probe_disk() for the result.
+  // Tests the disk now by writing a file and reading it back, and leaves it to the caller to act on the result. See
+  // probe_disk() for the result.
   int probe() { return probe_disk(io_, buckets_.direct()); }
 
  private:

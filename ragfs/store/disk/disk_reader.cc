@@ -37,8 +37,10 @@ struct DiskReader::Request {
   const std::shared_ptr<Bucket> bucket;
   const uint64_t start;  // file offset of the record's first block
   AlignedBuffer buffer;
-  ssize_t result = 0;                           // bytes read, or a negated errno
-  std::optional<ReadProgress::Read> in_flight;  // empty for a read from the page cache
+  ssize_t result = 0;  // bytes read, or a negated errno
+  // Counts this read as in flight, so that a disk that completes no reads is detected. It is empty for a read from the
+  // page cache.
+  std::optional<ReadProgress::Read> in_flight;
 };
 
 DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
@@ -75,9 +77,9 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
     index_.drop(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
-  // The data file is missing. Mark the index entry as unreadable, but keep it. The meta file may still list the record,
-  // so a restart would recover the record if the data file reappears. A later erase of the key must therefore still
-  // find the entry, in order to log a tombstone.
+  // The data file is missing. Mark the index entry as unreadable, but keep it. The bucket's meta file may still list
+  // the record, so a restart would load the record if the data file reappears. A later erase of the key must therefore
+  // still find the entry, so that it writes the delete to the log of deletes.
   if (bucket->gone.load()) {
     index_.mark_unreadable(hash, entry->bucket);
     return miss(DiskCounter::misses);
@@ -116,8 +118,8 @@ bool DiskReader::stalled() {
 ReadPool::Outcome DiskReader::submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                                      Deadline deadline) {
   const auto read_in_pool = [&] {
-    // Stop waiting before the deadline if the disk is stalled and more than `read_threads` reads are in flight.
-    // Otherwise a hung disk could block as many callers as the queue holds.
+    // Stop waiting before the deadline if the disk has stopped completing reads and more than `read_threads` reads are
+    // in flight. Otherwise a hung disk could block as many callers as the queue holds.
     const auto give_up = [this] { return progress_.saturated() && stalled(); };
     return pool_.run([this, request] { read_blocking(*request); }, deadline, give_up);
   };

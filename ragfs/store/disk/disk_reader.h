@@ -25,7 +25,7 @@ struct DiskHit {
   Bytes value;
   uint64_t generation = 0;
   int64_t expires_at_ms = 0;  // Unix time; 0 = never
-  uint8_t flags = 0;          // DiskRecord::flags
+  uint8_t flags = 0;          // the flags with which the record was written (DiskRecord::flags)
   // The number of hits since the record was written, including this read. The caller uses it to decide whether to
   // promote the object to memory.
   uint8_t hits = 0;

@@ -26,8 +26,8 @@ std::optional<uint32_t> parse_bucket_id(std::string_view name, std::string_view 
   return id;
 }
 
-// Returns an ID above that of every bucket in `names`. Incomplete and quarantined buckets count too, because their
-// files may remain, and a new bucket must not reuse their names.
+// Returns an ID above that of every bucket in `names`. Incomplete buckets and damaged ones (`*.bad`) count too, because
+// their files may remain, and a new bucket must not reuse their names.
 uint32_t first_unused_bucket_id(const std::vector<std::string>& names) {
   uint32_t next_id = 0;
   for (const std::string& name : names) {
@@ -90,9 +90,9 @@ Result<uint32_t> DiskRecovery::scan_directory() {
   return first_unused_bucket_id(names);
 }
 
-// Requires the disk to pass a write and read-back test after an attach or an unclean shutdown, because both may follow
-// a disk failure. The test also runs if the owner record (the file OWNER) is missing, because it is then unknown how
-// the previous run ended.
+// Requires the disk to pass a write and read-back test after an operator has attached it again, and after an unclean
+// shutdown, because both may follow a disk failure. The test also runs if the owner record (the file OWNER) is missing,
+// because it is then unknown how the previous run ended.
 Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
   Result<void> begun = directory.begin_run(io_);
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
@@ -110,9 +110,9 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
 Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
   RAGFS_ASSIGN_OR_RETURN(TombstoneLog::Loaded loaded, discards_buckets() ? TombstoneLog::Loaded() : tombstones.load());
   if (loaded.damaged || (loaded.missing && !bucket_ids_.empty())) {
-    // Without an intact tombstone log, any bucket may contain records that were deleted. Quarantine all buckets before
-    // the new log is written. Otherwise the next run could find these buckets next to an intact log, and serve the
-    // deleted records.
+    // Without an intact log of deletes (the tombstone log), any bucket may contain records that were deleted. Rename
+    // all buckets to `*.bad` before the new log is written. Otherwise the next run could find these buckets next to an
+    // intact log, and serve the deleted records.
     for (const uint32_t id : bucket_ids_) {
       if (files_.quarantine(id, "the tombstone log is damaged or missing, so deleted records cannot be identified")) {
         continue;
@@ -125,8 +125,8 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
     bucket_ids_.clear();
   }
   // While this Window exists, the index remembers the deletes of all keys, and refuses to insert the deleted records.
-  // Add the logged tombstones to those deletes, so that recover_bucket() does not index a record that an earlier run
-  // has deleted.
+  // Add the deletes that earlier runs have logged (the tombstones) to them, so that recover_bucket() does not index a
+  // record that an earlier run has deleted.
   PendingTombstones& pending = index_.pending_tombstones();
   window_ = std::make_unique<PendingTombstones::Window>(pending);
   for (const Tombstone& tombstone : loaded.tombstones) pending.add(tombstone.hash, tombstone.generation);
@@ -158,10 +158,10 @@ void DiskRecovery::join() {
   if (thread_.joinable()) thread_.join();
 }
 
-// Recovery normally stops when the tier is closing. In a directory without an owner record, however, it goes on until
-// it has deleted all buckets, and only a fence stops it. The directory has a new ID by now, so the next run would
-// report any remaining bucket as damaged, and keep it in quarantine. This matters for a short command, such as
-// `ragfs doctor`, which closes the tier soon after opening it.
+// Recovery normally stops when the tier is closing. But if the file OWNER, which holds the directory's ID, was missing,
+// recovery goes on until it has deleted all buckets, and only a fence stops it. The directory has a new ID by now, so
+// the next run would report any remaining bucket as damaged, and keep it as a `*.bad` file. This matters for a short
+// command, such as `ragfs doctor`, which closes the tier soon after opening it.
 bool DiskRecovery::should_stop() const {
   return had_owner_ ? status_.closing_or_fenced() : status_.state() == DiskState::fenced;
 }
@@ -173,8 +173,8 @@ void DiskRecovery::run() {
   }
   auto id = bucket_ids_.rbegin();
   while (id != bucket_ids_.rend() && !should_stop()) recover_bucket(*id++);
-  // If recovery has stopped early, register the remaining buckets as strays. They are not in the index, but the next
-  // run may recover them, so deletes must still be logged for their keys.
+  // If recovery has stopped early, register the remaining buckets as strays: buckets that are on the disk but not in
+  // the index. The next run may load them, so deletes must still be logged for their keys.
   for (; id != bucket_ids_.rend(); ++id) files_.add_stray(*id);
   window_.reset();
   duration_ns_.store(config_.clock->monotonic_ns() - began_ns);

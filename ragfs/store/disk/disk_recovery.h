@@ -47,16 +47,17 @@ class DiskRecovery {
         buckets_(buckets),
         files_(files) {}
 
-  // Does the work that must precede the first request, and starts the log `tombstones`. Returns the first unused bucket
-  // ID. Errors: full, read_only, io.
+  // Does the work that must precede the first request, and starts `tombstones`, the log of deletes. Returns the first
+  // unused bucket ID. Errors: full, read_only, io.
   Result<uint32_t> prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober);
-  // Starts the thread, which calls `on_finished` at its end.
+  // Starts the background thread that adds the existing buckets to the index. The thread calls `on_finished` at its
+  // end.
   void start(std::function<void()> on_finished);
-  // Waits for the thread. The thread exits early if the disk is fenced. It also exits early if the tier is closing,
-  // unless it is emptying a directory that had no owner record.
+  // Waits for the recovery thread. The thread exits early if the disk is fenced. It also exits early if the tier is
+  // closing, unless it is emptying a directory whose file OWNER was missing.
   void join();
 
-  // 0 until recovery has finished.
+  // How long recovery took. It is 0 until recovery has finished.
   int64_t duration_ns() const { return duration_ns_.load(); }
 
  private:
@@ -64,10 +65,11 @@ class DiskRecovery {
   Result<uint32_t> scan_directory();
   // Records the start of this run. Also tests the disk with `prober`, except for a restart after a clean shutdown.
   Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
-  // Loads the logged tombstones and starts the log. If the log is damaged or missing, quarantines all buckets.
+  // Loads the deletes that earlier runs have logged, and starts that log for this run. If the log is damaged or
+  // missing, takes all buckets out of service by renaming them to `*.bad`.
   Result<void> open_log(TombstoneLog& tombstones);
-  // Frees space on a full disk by deleting a quarantined file, or else the oldest bucket. Returns false if it can do
-  // neither.
+  // Frees space on a full disk by deleting a damaged file (`*.bad`), or else the oldest bucket. Returns false if it can
+  // do neither.
   bool free_some_space();
   bool discards_buckets() const { return config_.attach || !had_owner_; }
   bool should_stop() const;
@@ -83,7 +85,7 @@ class DiskRecovery {
   BucketSet& buckets_;
   BucketFiles& files_;
 
-  bool had_owner_ = false;            // set by prepare()
+  bool had_owner_ = false;            // whether the file OWNER existed at start-up; set by prepare()
   std::vector<uint32_t> bucket_ids_;  // the buckets to recover, oldest first
   // Keeps deleted records out of the index, whether they were deleted in an earlier run or during recovery.
   std::unique_ptr<PendingTombstones::Window> window_;

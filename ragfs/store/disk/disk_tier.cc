@@ -97,7 +97,8 @@ bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
   // - was_indexed: a bucket in service lists the key;
   // - the directory has a stray bucket, which is not in the index but which a later run could recover.
   if (!removed.in_flight && !removed.was_indexed && !files_->has_strays()) return true;
-  // If the disk is out of service, queue the tombstone, but do not wait until it is written.
+  // If the disk is out of service, queue the tombstone (the log entry for this delete), but do not wait until it is
+  // written.
   const bool wait = status_.usable();
   const bool written = tombstones_->append(hash, generation, wait ? deadline : Deadline::in_ms(0));
   if (tombstones_->records() > config_.max_tombstones) reclaimer_->wake();
@@ -125,12 +126,13 @@ Result<void> DiskTier::create_drain_file() {
 bool DiskTier::check_for_hangs() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   const int64_t timeout_ns = config_.hang_timeout_ms * 1'000'000;
-  reader_->reap();                                         // collect finished reads whose callers timed out
-  const int64_t check_began_ns = fence_.check_began_ns();  // the disk check that follows an I/O error; 0 = not running
+  reader_->reap();  // collect finished reads whose callers timed out
+  // The start time of the health check that follows an I/O error, or 0 if no such check is running.
+  const int64_t check_began_ns = fence_.check_began_ns();
   const bool check_hung = check_began_ns != 0 && now_ns - check_began_ns > timeout_ns;
   const bool hung = watch_.has_hung_call(now_ns, timeout_ns) || check_hung;
   const bool suspend = hung && fence_rule(FenceRule::kSuspendOnHang);
-  if (!status_.set_suspended(suspend)) return suspend;  // unchanged
+  if (!status_.set_suspended(suspend)) return suspend;  // the state has not changed, so there is nothing to log
   if (suspend) {
     store_log(
         events_.log,
@@ -144,13 +146,13 @@ bool DiskTier::check_for_hangs() {
 }
 
 bool DiskTier::release() {
-  // Test for running callers before the descriptors are released. A caller that arrives after this test sees the fence
-  // and takes no descriptor, so an idle tier stays idle.
+  // Test whether any thread is in read() or purge() before the descriptors are released. A thread that enters after
+  // this test sees that the disk is fenced and takes no descriptor, so an idle tier stays idle.
   const bool idle = callers_.load() == 0 && reader_->reap() == 0;
   index_->disable();
   index_->free_memory();
   buckets_.clear();
-  if (!fence_rule(FenceRule::kHandleClosed)) return false;  // only a test can disable a rule
+  if (!fence_rule(FenceRule::kHandleClosed)) return false;  // fence_rule() is false only in a test
   tombstones_->abandon();
   directory_.close();
   const bool directory_closed = io_.close_directory();
@@ -170,7 +172,7 @@ void DiskTier::close(Deadline deadline) {
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
   // Mark the shutdown as clean only if nothing suggests a bad disk, because the next run tests the disk only after an
-  // unclean shutdown. A tombstone that could not be written suggests a bad disk. An interrupted recovery does not, but
+  // unclean shutdown. A failed write to the log of deletes suggests a bad disk. An interrupted recovery does not, but
   // it also counts as unclean, as a precaution.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");

@@ -57,10 +57,10 @@ class DiskTier {
   }
   uint64_t max_record_bytes() const { return config_.bucket_bytes - kBlockBytes; }
 
-  // Deletes all records of `hash` up to and including `generation`. If such a record may be on disk, also logs a
-  // tombstone and waits until it is written. Returns false if the tombstone is not written by the deadline. After a
-  // crash, the next run could then recover the deleted record. That causes no stale read, because the cache revalidates
-  // all entries after a restart.
+  // Deletes the records whose key has the hash `hash` and whose generation (a number that grows with each new record)
+  // is at most `generation`. If such a record may be on disk, this also logs the delete, and waits until that log entry
+  // is written. Returns false if it is not written by the deadline. After a crash, the next run could then load the
+  // deleted record. That causes no stale read, because the cache revalidates all entries after a restart.
   bool erase(uint64_t hash, uint64_t generation, Deadline deadline);
 
   // Physically removes all keys that start with one of `prefixes`, including records that were already deleted. Every
@@ -70,7 +70,8 @@ class DiskTier {
   // Errors: timeout (call it again), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
-  // True if the directory has a DRAIN file. Blocks if the disk hangs.
+  // True if the directory has the file DRAIN, with which an operator takes the disk out of service. Blocks if the disk
+  // hangs.
   bool has_drain_file();
   // Creates the DRAIN file, which keeps later runs from using the directory. Blocks if the disk hangs. Errors: io.
   Result<void> create_drain_file();
@@ -82,7 +83,8 @@ class DiskTier {
   // closed. That result is reliable only after DiskTier::close() has returned, because the tier's own threads also hold
   // descriptors.
   bool release();
-  // Stops all threads. Marks the directory as clean if recovery finished and all tombstones are durable. Idempotent.
+  // Stops all threads. Records a clean shutdown in the directory if recovery has finished and all logged deletes are
+  // durable. Idempotent.
   void close(Deadline deadline);
 
   DiskState state() const { return status_.state(); }

@@ -26,19 +26,25 @@
 namespace ragfs {
 
 enum class FenceRule : uint8_t {
-  kFenceNowClass,      // ENODEV, ENXIO, EROFS and ESHUTDOWN fence without a check
-  kCheckClass,         // EIO and similar errors trigger a check
-  kIgnoreClass,        // all other errors, such as ENOSPC and EMFILE, never fence (mutant)
-  kVerdictIsFstat,     // only fstat decides a check; a failed syncfs does not fence (mutant)
-  kSyncOnWriteKind,    // the check after a failed open or modifying call runs syncfs
-  kNoSyncOnReadKind,   // the check after a failed read does not call syncfs (mutant)
-  kSingleCheck,        // errors during a check queue only one more check (mutant)
+  kFenceNowClass,  // ENODEV, ENXIO, EROFS and ESHUTDOWN fence the disk at once
+  kCheckClass,     // EIO and similar errors trigger a health check of the disk
+  // Other errors, such as ENOSPC and EMFILE, never fence the disk. Only a patch in tests/mutants reads this switch.
+  kIgnoreClass,
+  // Only the result of fstat decides whether the disk has failed; a failed syncfs does not fence it. Only a patch in
+  // tests/mutants reads this switch.
+  kVerdictIsFstat,
+  kSyncOnWriteKind,  // after a failed open or modifying call, the disk's health check runs syncfs
+  // After a failed read, the disk's health check does not call syncfs. Only a patch in tests/mutants reads this switch.
+  kNoSyncOnReadKind,
+  // However many errors arrive during a health check of the disk, they queue only one more check. Only a patch in
+  // tests/mutants reads this switch.
+  kSingleCheck,
   kSyncRateLimit,      // syncfs runs at most once per interval
-  kStatWithoutHandle,  // without a directory descriptor, the check calls stat on the path
+  kStatWithoutHandle,  // without a directory descriptor, the disk's health check calls stat on the path
   kReadsStop,          // a fenced directory receives no system calls
-  kReleaseQueue,       // a fence ends all offload tasks
+  kReleaseQueue,       // fencing a disk ends all tasks that write evicted objects to it
   kHandleClosed,       // a fence closes all descriptors, so that the file system can be unmounted
-  kSuspendOnHang,      // a hung system call suspends the directory
+  kSuspendOnHang,      // while a system call hangs, no new I/O starts in the directory
 };
 
 #if defined(RAGFS_TEST_HOOKS)

@@ -24,7 +24,8 @@ std::string bucket_data_name(uint32_t id);
 std::string bucket_meta_name(uint32_t id);
 std::string bucket_temporary_name(uint32_t id);  // the meta file while it is being written
 
-// True only if the disk tier can create a file with exactly this name. That includes DRAIN and quarantined buckets.
+// True only if the disk tier can create a file with exactly this name. That includes the file DRAIN and damaged files
+// that were renamed to `*.bad`.
 bool is_cache_file_name(std::string_view name);
 
 }  // namespace ragfs

@@ -60,8 +60,8 @@ std::string MountCheck::record_path(const std::string& mount_point) const {
   return fmt::format("{}/disk-mount-{:016x}", state_dir_, hash64(mount_point));
 }
 
-// Syncs the state directory, so that the new record survives a power failure. That matters because the first start
-// without the disk often follows a power failure.
+// Remembers `mount_point` by creating a file in the state directory. That directory is synced, so that the file
+// survives a power failure. That matters because the first start without the disk often follows a power failure.
 void MountCheck::record(const std::string& mount_point) {
   if (!state_dir_.empty()) {
     const std::string path = record_path(mount_point);
@@ -69,7 +69,8 @@ void MountCheck::record(const std::string& mount_point) {
     PosixFiles& files = PosixFiles::system();
     const OwnedFd file(files, files.openat(AT_FDCWD, path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
     if (file) {
-      (void)write_fully(files, file.get(), mount_point + "\n");  // only for operators; RAGFS never reads it
+      // The file's content is only for operators; RAGFS never reads it.
+      (void)write_fully(files, file.get(), mount_point + "\n");
       const OwnedFd parent(files, files.openat(AT_FDCWD, state_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
       if (parent) (void)files.fsync(parent.get());
       return;

@@ -24,7 +24,8 @@ namespace ragfs {
 
 class MountCheck {
  public:
-  // If `state_dir` is empty or not writable, the records last only as long as this object.
+  // The mount points of the cache disks are remembered as files in `state_dir`. If `state_dir` is empty or not
+  // writable, they are remembered only as long as this object exists.
   explicit MountCheck(std::string state_dir) : state_dir_(std::move(state_dir)) {}
 
   // Fails if the disk of `directory` is no longer mounted. Call it before anything is written to `directory`. Blocks if
@@ -39,7 +40,8 @@ class MountCheck {
 
   const std::string state_dir_;
   Mutex mutex_;
-  std::set<std::string> unsaved_ RAGFS_GUARDED_BY(mutex_);  // mount points whose record could not be written
+  // The mount points that could not be remembered as files in the state directory.
+  std::set<std::string> unsaved_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

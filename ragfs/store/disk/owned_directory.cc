@@ -37,8 +37,8 @@ std::unexpected<Error> directory_in_use(int result, const std::string& path) {
 
 bool is_foreign_name(const std::string& name) { return !is_cache_file_name(name) && name != "lost+found"; }
 
-// Decides whether a directory that contains `names`, but no owner record, may be emptied and used. `locked` is the
-// result of locking the directory itself.
+// Decides whether a directory that contains `names`, but no file OWNER, may be emptied and used. `locked` is the result
+// of locking the directory itself.
 Result<void> check_directory_without_owner(const std::string& path, const std::vector<std::string>& names, int locked) {
   if (const auto foreign = std::ranges::find_if(names, is_foreign_name); foreign != names.end()) {
     return fail(ErrorCode::invalid_data,
@@ -89,7 +89,9 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   }
   opened.owner_.boot_hash = boot_hash();  // informational; recovery does not use it
   opened.owner_.clean = 0;
-  ++opened.owner_.start_number;  // puts the generations of this run above those of earlier runs
+  // The start number forms the high bits of each record's generation, so this run's records count as newer than those
+  // of earlier runs.
+  ++opened.owner_.start_number;
   return opened;
 }
 

@@ -30,19 +30,20 @@ namespace ragfs {
 
 class OwnedDirectory {
  public:
-  // Locks the existing directory `path` and reads its owner record.
+  // Locks the existing directory `path` and reads its owner record, the file OWNER, which holds the directory's ID.
   // Errors: not_found, not_a_directory, permission_denied, read_only, already_exists (locked by another process),
   // invalid_data (unrelated files, or a damaged owner record), io.
   static Result<OwnedDirectory> open(DiskIo& io, const std::string& path);
   // Durably marks the directory as in use. May be retried after an error. Errors: full, read_only, io.
   Result<void> begin_run(DiskIo& io) { return write(io); }
 
-  // Gives the directory a new ID. Once begin_run() has stored the new ID, no run accepts the buckets and tombstones
-  // that were written with the previous ID.
+  // Gives the directory a new ID. Once begin_run() has stored the new ID, no run accepts the cached data and the logged
+  // deletes that were written with the previous ID.
   void disown_contents();
 
   const OwnerRecord& owner() const { return owner_; }
-  // False if the directory is new, or if its owner record was deleted.
+  // False if the file OWNER, which holds the directory's ID, was missing: the directory is new, or that file was
+  // deleted.
   bool had_owner() const { return had_owner_; }
   // True if the owner record shows that the previous run shut down cleanly.
   bool was_clean() const { return was_clean_; }
@@ -65,7 +66,8 @@ class OwnedDirectory {
     OwnedFd fd;
   };
 
-  // Returns 0, or the negated errno if the file system cannot lock directories. Errors: as for open().
+  // Takes an flock() on the directory. Returns 0, or the negated errno if the file system cannot lock directories.
+  // Errors: as for open().
   Result<int> lock_directory(DiskIo& io, const std::string& path);
   Result<void> lock_file(DiskIo& io, const std::string& path);
   // Reads the file OWNER, and sets had_owner_ if it exists. A missing file is not an error.
@@ -74,7 +76,7 @@ class OwnedDirectory {
 
   LockHandle directory_lock_;
   LockHandle file_lock_;
-  pid_t locked_by_ = 0;  // only this process may unlock
+  pid_t locked_by_ = 0;  // the process that took the locks; a child of fork() must not unlock them
   OwnerRecord owner_;
   bool had_owner_ = false;
   bool was_clean_ = false;

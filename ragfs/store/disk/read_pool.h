@@ -39,7 +39,7 @@ class ReadPool {
  private:
   struct Job {
     std::function<void()> work;
-    bool dropped = false;  // discarded by stop(); written before `finished` is set
+    bool dropped = false;  // stop() has discarded the job; written before `finished` is set
     OneShotEvent finished;
   };
   void work();

@@ -16,8 +16,8 @@ namespace ragfs {
 
 class ReadProgress {
  public:
-  // The disk is stalled if no read completes for kStallMs. While the disk is saturated (see the constructor), the
-  // shorter kSaturatedStallMs applies, because more callers are blocked then.
+  // The disk counts as stalled if reads are in flight, but none completes for kStallMs. While more than `concurrency`
+  // reads are in flight, the shorter kSaturatedStallMs applies, because more callers are blocked then.
   static constexpr int64_t kStallMs = 500;
   static constexpr int64_t kSaturatedStallMs = 50;
 

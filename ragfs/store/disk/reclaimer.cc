@@ -49,8 +49,9 @@ bool Reclaimer::has_space(uint64_t bytes) {
   return used + bytes <= capacity && free >= config_.min_free_bytes + bytes;
 }
 
-// Lowers the capacity at most once per second. Each update causes an eviction, which lowers the usage for the next
-// update. Without the rate limit, a burst of failing writes would therefore evict everything.
+// After a write has exceeded the disk quota, lowers the tier's capacity to its current usage, but at most once per
+// second. Each lowering causes an eviction, which reduces the usage to which the next call would lower the capacity.
+// Without the rate limit, a burst of failing writes would therefore evict everything.
 void Reclaimer::on_quota_exceeded() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   // quota_until_ns_ - kQuotaDurationNs is the time of the last update.
@@ -115,14 +116,15 @@ Deadline Reclaimer::run_pass() {
   return Deadline::never();
 }
 
-// Asks the tombstone log to drop the tombstones that are no longer needed. A tombstone deletes only records up to its
-// own generation. It is therefore not needed if its generation is below that of every record that is in a bucket, or
-// that is being written to a bucket.
+// Asks the log of deletes to drop the entries (tombstones) that are no longer needed. Records and tombstones are
+// ordered by a generation number, and a tombstone deletes only records up to its own generation. It is therefore not
+// needed once every record in a bucket, and every record that is being written, has a higher generation.
 void Reclaimer::compact_log() {
   if (files_.has_strays()) remove_strays();
   if (files_.has_strays() || status_.recovering()) return;
-  // The log's thread runs the compaction later. Tombstones that are added in the meantime have at least the generation
-  // `latest`. The compaction's threshold is at most `latest`, so it keeps them.
+  // The compaction drops only the logged deletes (tombstones) whose generation number is below a threshold, and that
+  // threshold is at most `latest`. It runs later, on the log's thread. Tombstones that are added in the meantime have
+  // at least the generation `latest`, so the compaction keeps them.
   const uint64_t latest = index_.latest_generation();
   // Read the lowest generation of the writes in progress first, and that of the buckets second. Each write registers
   // its lowest generation in a PendingTombstones::Window, and keeps the Window until its bucket is in buckets_. With
@@ -130,14 +132,14 @@ void Reclaimer::compact_log() {
   const uint64_t oldest_in_progress = index_.pending_tombstones().oldest_generation();
   tombstones_.request_compaction(std::min({latest, oldest_in_progress, buckets_.oldest_generation()}));
   RAGFS_PAUSE_POINT("disk.compact");
-  // Tombstones cannot be dropped while a bucket with older records exists. If the log has grown to twice its limit,
-  // evict the oldest bucket, so that a later compaction can drop more tombstones.
+  // Logged deletes (tombstones) cannot be dropped while a bucket with older records exists. If the log has grown to
+  // twice its limit, evict the oldest bucket, so that a later compaction can drop more tombstones.
   if (tombstones_.records() > 2 * config_.max_tombstones) evict_oldest();
 }
 
-// A stray bucket is not in the index, but a later run could recover it. While a stray exists, all tombstones must
-// therefore be kept, and the tombstone log keeps growing. If the strays cannot be deleted, fence the disk before the
-// log fills it.
+// A stray bucket is on the disk but not in the index, and a later run could load it. While a stray exists, all logged
+// deletes (tombstones) must therefore be kept, and their log keeps growing. If the strays cannot be deleted, fence the
+// disk before the log fills it.
 void Reclaimer::remove_strays() {
   const int result = files_.remove_strays();
   if (result < 0 && tombstones_.records() > 4 * config_.max_tombstones) {
@@ -165,11 +167,13 @@ bool Reclaimer::evict_oldest() {
   return true;
 }
 
-// Deletes the meta file durably before it drops the index entries. As long as a restart could still recover a record,
-// erase() therefore finds the record in the index and logs a tombstone.
+// Deletes the bucket's meta file, from which a restart would load its records, durably before it drops the index
+// entries. As long as a restart could still load a record, erase() therefore finds the record in the index and logs the
+// delete.
 //
-// If either file cannot be deleted, the bucket becomes a stray (bucket_files.h). A data file without a meta file is
-// never recovered, but it still contains the data, so a purge must not report success while it remains.
+// If the meta file or the data file cannot be deleted, the bucket is registered as a stray (bucket_files.h), so that
+// the deletion is tried again. A data file without a meta file is never loaded, but it still contains the data, so a
+// purge must not report success while it remains.
 void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
   int result = io_.unlink(bucket_meta_name(bucket.id));
   if (result == -ENOENT) result = 0;
@@ -278,9 +282,10 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
-    // The caller of a purge holds a SecondTier::ScanGuard, which marks every key as changed. With an ordinary ticket,
-    // these records would therefore be discarded as outdated. A for_scan() ticket ignores the guard, but still detects
-    // a put or erase of the record's own key.
+    // Write the records that the purge keeps again. `reinsert` discards a record if its key has changed since `ticket`
+    // was taken. The caller of a purge holds a SecondTier::ScanGuard, which makes every key count as changed, so all
+    // these records would be discarded. A for_scan() ticket ignores the ScanGuard, but still detects a put or erase of
+    // the record's own key.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

@@ -48,11 +48,11 @@ class Reclaimer {
         tombstones_(tombstones),
         prober_(prober) {}
 
-  // Stops the background thread, and waits for a running pass. The pass ends early if DiskStatus::set_closing() was
-  // called.
+  // Stops the background thread, and waits for the eviction that it may be running. That eviction ends early if
+  // DiskStatus::set_closing() was called.
   void stop() { task_.stop(); }
-  // Requests one pass of the background thread. If the thread cannot be started, nothing is evicted, so writers find no
-  // space on a full disk until a later call starts the thread.
+  // Wakes the background thread, which evicts buckets if space is needed. If the thread cannot be started, nothing is
+  // evicted, so writers find no space on a full disk until a later call starts the thread.
   void wake() { (void)task_.wake(); }
   // Call this when recovery has finished. It starts an eviction if the recovered buckets exceed the space limits, which
   // may be lower than in the previous run.
@@ -68,7 +68,8 @@ class Reclaimer {
   // Size of the buckets, the quarantined (damaged) files and the tombstone log.
   uint64_t used_bytes() const;
 
-  // See DiskTier::purge(). Recovery must have finished.
+  // Physically removes all keys that start with one of `prefixes`, as DiskTier::purge() describes. Recovery must have
+  // finished.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
  private:
@@ -78,18 +79,19 @@ class Reclaimer {
   bool has_space(uint64_t bytes);
   void compact_log();
   // Deletes the files of buckets that are not in the index (strays; see bucket_files.h). Fences the disk if that fails
-  // and the tombstone log has grown to over four times its limit.
+  // and the log of deletes, which cannot shrink while strays exist, has grown to over four times its limit.
   void remove_strays();
   // Returns false if there is nothing to evict.
   bool evict_oldest();
-  // `meta` is nullptr if the meta file could not be read.
+  // Deletes the bucket's files and its index entries. `meta` is the list of its records, or nullptr if that list could
+  // not be read.
   void remove_bucket(const Bucket& bucket, const BucketMeta* meta);
   // Reads up to `max_bytes` of the bucket's records that are still in the index. Unreadable records are skipped.
   std::vector<DiskRecord> read_records(const Bucket& bucket, const BucketMeta& meta, Select select, uint64_t max_bytes);
   // Searches the raw bytes of the data file for the prefixes, so that deleted records are found too.
   Result<bool> data_contains_any(const Bucket& bucket, std::span<const std::string> prefixes, Deadline deadline);
-  // Removes the bucket, and reinserts those of its indexed records whose keys match no prefix. Returns the number of
-  // indexed records whose keys match a prefix.
+  // Removes the bucket during a purge. Its records that are still in the index are written again, unless their keys
+  // start with one of `prefixes`. Returns how many indexed records had such a key.
   uint64_t purge_bucket(const Bucket& bucket, std::span<const std::string> prefixes);
 
   const DiskTierConfig& config_;
@@ -110,7 +112,7 @@ class Reclaimer {
 
   Mutex mutex_;
   CondVar changed_;
-  uint64_t requested_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // the largest request of a waiting writer
+  uint64_t requested_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // the most space that a waiting writer needs
   uint64_t passes_completed_ RAGFS_GUARDED_BY(mutex_) = 0;
   PeriodicTask task_{"ragfs-reclaim", [this] { return run_pass(); }};
 };

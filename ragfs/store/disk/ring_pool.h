@@ -38,14 +38,16 @@ class RingPool {
 
   enum class Outcome : uint8_t {
     done,       // `result` is the byte count or a negated errno
-    timed_out,  // the buffer is still in use; `pending` is held until the read completes
+    timed_out,  // the kernel may still write to the buffer, so the pool keeps `pending` until the read ends
     busy,       // no ring was available; nothing was read
   };
-  // `pending` must keep `buffer` alive.
+  // Reads `bytes` bytes at `offset` into `buffer`. `pending` must own `buffer`, because the read may continue after a
+  // timeout.
   Outcome read(int fd, char* buffer, unsigned bytes, uint64_t offset, std::shared_ptr<PendingRead> pending,
                Deadline deadline, ssize_t& result);
-  // Makes the abandoned rings whose reads have completed available again. Returns the number of abandoned reads that
-  // are still in flight. The pool has no thread, so its owner must call this periodically.
+  // A ring (an io_uring instance) is abandoned when its caller times out. This function makes the abandoned rings whose
+  // reads have completed available again, and returns the number of abandoned reads that are still in flight. The pool
+  // has no thread, so its owner must call this periodically.
   size_t reap();
 
  private:

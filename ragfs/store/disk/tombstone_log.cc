@@ -65,8 +65,8 @@ int TombstoneLog::rewrite_file(const std::vector<Tombstone>& kept) {
 bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline) {
   const Tombstone tombstone = make_tombstone(store_, hash, generation);
   const MutexLock lock(mutex_);
-  // Drop the tombstone if the log has stopped or too many are pending. Count that as a failure, so that
-  // DiskTier::close() does not mark the shutdown as clean.
+  // Do not log this delete if the log has stopped, or if too many deletes are waiting to be written. Count that as a
+  // failure, so that DiskTier::close() does not mark the shutdown as clean.
   if (stopping_ || abandoned_ || pending_.size() >= kMaxPending) {
     failures_.fetch_add(1, std::memory_order_relaxed);
     return false;
@@ -74,9 +74,9 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   pending_.push_back(tombstone);
   const uint64_t sequence = ++appended_;
   changed_.notify_all();
-  // Wait until this tombstone is written. Do not wait while the tombstone of an append that has timed out is still
-  // unwritten (written_ < overdue_), because the disk is then known to be slow. If this wait times out, it sets
-  // overdue_, which ends this loop and the waits of all other appends.
+  // Wait until this tombstone (the log entry for the delete) is written. Do not wait if an earlier append() has timed
+  // out and its tombstone is still unwritten (written_ < overdue_), because the disk is then known to be slow. If this
+  // wait times out, it sets overdue_, which ends this loop and the waits of all other appends.
   while (written_ < sequence && written_ >= overdue_ && !abandoned_) {
     if (changed_.wait_until(mutex_, deadline) || written_ >= sequence) continue;
     overdue_ = sequence;
@@ -137,8 +137,8 @@ bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
 
 void TombstoneLog::compact(uint64_t oldest_generation) {
   auto loaded = load();
-  // Do not rewrite a damaged or missing log. The next recovery must see the damage, or it would trust the buckets
-  // although tombstones are lost.
+  // Do not rewrite a damaged or missing log. The next recovery must see the damage, or it would load the stored records
+  // although some of their deletes are lost.
   if (!loaded || !loaded->trusted()) return;
   std::erase_if(loaded->tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });
   RAGFS_PAUSE_POINT("disk.log_rewrite");

@@ -30,7 +30,7 @@ class TombstoneLog {
 
   struct Loaded {
     bool missing = false;
-    bool damaged = false;  // tombstones may be lost, so no existing bucket may be served
+    bool damaged = false;  // logged deletes may be lost, so no existing record may be served
     std::vector<Tombstone> tombstones;
 
     bool trusted() const { return !missing && !damaged; }
@@ -41,16 +41,19 @@ class TombstoneLog {
   // existing buckets must first be quarantined (renamed to `*.bad`, see bucket_files.h). Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
-  // Logs a delete of all records of `hash` up to and including `generation`. Returns true once the tombstone is
-  // written. After a timeout, it returns false, and the tombstone stays pending and is written later. If too many
-  // tombstones are pending, or the log is closed or abandoned, the tombstone is dropped and counted in failures().
+  // Logs a tombstone: a delete of the records whose key has the hash `hash` and whose generation number is at most
+  // `generation`. Returns true once the tombstone is written. After a timeout, it returns false, and the tombstone
+  // stays pending and is written later. If too many tombstones are pending, or the log is closed or abandoned, the
+  // tombstone is dropped and counted in failures().
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
-  // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
+  // Asynchronously rewrites the log without the deletes whose generation number is below `oldest_generation`. No stored
+  // record is old enough for those deletes to apply to it.
   void request_compaction(uint64_t oldest_generation);
   // Stops writing; call it after the disk was fenced. The log's thread closes the file as soon as its current system
   // call returns.
   void abandon();
-  // Waits for pending tombstones, stops the thread and syncs. Returns true if all tombstones are durable.
+  // Waits until the pending deletes are written to the log, stops the thread and syncs the file. Returns true if all
+  // logged deletes are durable.
   bool close(Deadline deadline);
 
   // records() is the number of tombstones in the file. pending() is the number of tombstones that are not written yet.
@@ -69,15 +72,17 @@ class TombstoneLog {
 
   DiskIo& io_;
   const Hash128 store_;  // the directory's random ID; a log with another ID counts as damaged
-  OwnedFd fd_;           // used only by thread_ while it runs
+  OwnedFd fd_;           // the log file; while thread_ runs, only that thread uses it
   mutable Mutex mutex_;
   CondVar changed_;
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // tombstones accepted so far
-  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // how many of those are written; the order is kept
+  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // the number of deletes that append() has accepted
+  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // the number of accepted deletes that are written, in their order
   // The sequence number (the value of appended_) of the tombstone whose append() timed out most recently.
   uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
+  // The requested compaction drops the deletes whose generation number is below this value. 0 means that no compaction
+  // is requested.
+  uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
   std::atomic<uint64_t> records_{0};
