@@ -57,9 +57,9 @@ class Descriptors {
   // Call this if the kernel's cached pages may differ from the file. The next open then makes the kernel drop them.
   void suspect_pages() { pages_ = Pages::suspect; }
 
-  // When the kernel repeats an open that failed with ESTALE, its lookup reads the file's data in advance, so that the
-  // second open cannot fail in the same way. A *reservation* records that the File must keep this data until the open
-  // by `thread` arrives; see Resolver::on_open().
+  // If an open fails with ESTALE, the kernel repeats the lookup and the open. This mount reads the file's data during
+  // that lookup, so that the second open cannot fail in the same way. A *reservation* records that the File must keep
+  // this data until the open by `thread` arrives; see Resolver::on_open().
   bool has_reservations() const { return !reserved_for_.empty(); }
   void reserve(pid_t thread) {
     if (std::ranges::count(reserved_for_, thread) == 0) reserved_for_.push_back(thread);

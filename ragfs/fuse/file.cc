@@ -438,8 +438,8 @@ Result<void> File::match_version(PathView path, const Result<FileInfo>& found) {
 Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   partial_appender_.reset();
   if (state_ == FileState::unlinked) return {};
-  // A failed write leaves a gap in the contents, which normally prevents the upload. An fsync of a file that is edited
-  // in place removes the gap, because a database uses fsync to declare its contents complete.
+  // A failed write may leave a gap (missing bytes) in the contents, which normally prevents the upload. An fsync of a
+  // file that is edited in place removes the gap, because a database uses fsync to declare its contents complete.
   if (cause == FlushCause::sync && state_ == FileState::edited) gap_.reset();
   if (gap_) return std::unexpected(refuse_incomplete(path, cause));
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);

@@ -40,8 +40,9 @@ enum class FlushCause : uint8_t {
   close,  // close(2); the program may still have a duplicate of the descriptor, and go on writing
   sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
   // No program has declared the contents complete, so more writes may follow. Such a flush comes from a timer, a
-  // rename, the kernel's RELEASE request, or the end of the mount. It also comes from a close after a failed write, if
-  // the process is known to have a duplicate of the descriptor, through which it can repeat that write.
+  // rename, the kernel's RELEASE request, or the end of the mount. It also comes from a close after a failed write has
+  // left the contents incomplete, if the process is known to have a duplicate of the descriptor, through which it can
+  // repeat that write.
   implicit,
 };
 
@@ -54,15 +55,14 @@ class File {
     FileState state = FileState::clean;
     FileInfo stored;
     StoredFile::State stored_state = StoredFile::State::absent;
-    // This mount has renamed the stored file or changed its attributes, and has not learned the resulting version yet.
+    // This mount has not yet learned which version its own rename, change of attributes or write has given the file.
     bool expects_change = false;
     bool may_be_mapped = false;    // a descriptor has O_RDWR, so a program may write through mmap()
     uint64_t unknown_appends = 0;  // the number of appends that may or may not have been stored
     bool is_failing = false;       // flush() is likely to return an error
 
-    // Returns whether `found`, the result of a stat of the path, is known to describe this file, so that a FUSE lookup
-    // may reply with this file. The result false is not final: match_lookup() may still find that the path leads to
-    // this file.
+    // Returns whether a FUSE lookup may reply with this file without further checks, given that a stat of the path has
+    // returned `found`. The result false is not final: match_lookup() may still find that the path leads to this file.
     bool matches(const Result<FileInfo>& found) const;
   };
 

@@ -83,7 +83,7 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
 
 // Replaces the staged file with `file`. The old staged file is removed only after the new one has its note, the small
 // file that marks it as holding unsaved changes. If the process is killed at any moment, the next mount therefore finds
-// the changes in at least one of the two.
+// the changes in at least one of the two staged files.
 Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
   if (destination_) {
     RAGFS_RETURN_IF_ERROR(write_note(*file, destination_->path, remedy_for(*destination_, staged_from)));

@@ -56,7 +56,7 @@ class FileContents {
   // Returns a hint that tells the user how to restore the staged data by hand. Requires an earlier mark_unsaved().
   std::string remedy() const;
   // Writes `data` to a separate `unsaved-*` file in the staging directory, and writes `hint`, the advice for the user,
-  // to the note file beside it. Returns the path of that file on this host.
+  // to the note file beside it. Returns the path of the `unsaved-*` file on this host.
   Result<std::string> keep_copy(PathView path, std::string_view data, std::string_view hint) const;
 
  private:

@@ -25,14 +25,14 @@ enum class FileEvent : uint8_t {
   append,    // a write with O_APPEND
   edit,      // a write without O_APPEND, or a change of the file's size
   truncate,  // an open with O_TRUNC
-  // The backend has all changes. This event is also used to leave the state `emptied` when another program opens the
-  // file for writing.
+  // The backend has all changes. This event is also used to leave the state `emptied` when the file is opened for
+  // writing again, without O_TRUNC.
   saved,
   // The backend has all changes, but a program has truncated the file and may not have written its data yet.
   saved_empty,
   failed,  // an upload has failed, and may succeed later
-  // The changes can never be uploaded. Either another writer has changed the file, or a failed write has left the
-  // contents incomplete, or the user has deleted the data of a failed upload from the staging directory.
+  // The changes can never be uploaded. Either they conflict with another writer's change, or a failed write has left
+  // the contents incomplete, or the user has deleted the data of a failed upload from the staging directory.
   conflict,
   unlink,
 };

@@ -27,7 +27,7 @@ Operations& operations_of(fuse_req_t request) { return parts_of(request).operati
 pid_t thread_of(fuse_req_t request) { return fuse_req_ctx(request)->pid; }
 
 // The kernel stores one integer, `fh`, for each open file. Its lowest kAccessBits bits say whether the file is open for
-// reading or writing (Access), and the higher bits identify the open for writing (WriterId).
+// reading, writing or both (Access). The higher bits identify the open(2) call if it was for writing (WriterId).
 constexpr int kAccessBits = 2;
 
 Descriptor descriptor_of(const fuse_file_info* file) {
@@ -232,8 +232,8 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
 
 void on_flush(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   const Caller caller = caller_of(request, file);
-  // A read-only descriptor has nothing to upload. The kernel sends a FLUSH request for it only before Linux 5.16, which
-  // ignores the flag `noflush` in our reply to the open.
+  // A read-only descriptor has nothing to upload. Only kernels older than Linux 5.16 send a FLUSH request for it,
+  // because they ignore the flag `noflush` in our reply to the open.
   if (caller.writer == kNoWriter) return reply_status(request, {});
   // Let another thread receive requests, because close() may read the caller's descriptors from /proc, which is slow.
   parts_of(request).loop.before_blocking();

@@ -12,7 +12,7 @@ namespace ragfs::fuse {
 namespace {
 
 // Limits the size of `retries_` and `lookup_errors_`, which hold one entry per calling thread. The limit is needed
-// because a thread's next request removes its entry, and a killed thread sends no further request.
+// because an entry is removed by a later request of its thread, but a killed thread sends no further request.
 constexpr size_t kMaxThreadRecords = 4096;
 // If the lookup of a directory times out, the error is saved and returned to the thread's next request instead. This
 // constant says how long the saved error stays valid. The kernel sends the next request of the same system call at

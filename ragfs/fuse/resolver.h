@@ -52,8 +52,8 @@ class Resolver {
   // would make the kernel drop the name and detach the bind mounts at and below it. The thread's next request for that
   // node gets the error instead.
   Result<NodeInfo> look_up(Name name, pid_t thread);
-  // If the backend fails during look_up(), the error is saved for the thread's next request. This function returns and
-  // forgets the error that was saved for `id` and `thread`. It succeeds if there is none.
+  // If the backend fails, look_up() may save the error for the thread's next request. This function returns and forgets
+  // the error that was saved for `id` and `thread`. It succeeds if there is none.
   Result<void> take_lookup_error(NodeId id, pid_t thread);
   // Returns the node with its current attributes.
   // Errors: not_found for a directory that is gone. stale_handle if another kind of entry, such as a file, has taken

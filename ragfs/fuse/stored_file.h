@@ -115,8 +115,8 @@ class StoredFile {
   std::string version_;
   // The hash of the data. open() also uses it to verify a cache hit of try_read(), which comes without a version.
   std::optional<uint64_t> content_hash_;
-  // The data of a small file, which is held in memory while the file is open. It does not include the bytes that this
-  // mount has appended since the data was read.
+  // The data of a small or encrypted file, which is held in memory while the file is open. It does not include the
+  // bytes that this mount has appended since the data was read.
   std::optional<Bytes> pinned_;
   mutable std::atomic<bool> is_gone_{false};
   std::optional<Fingerprint> expected_change_;

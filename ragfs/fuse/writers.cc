@@ -33,8 +33,9 @@ void Writers::remove(uint64_t inode, WriterId id) {
 }
 
 void Writers::add_author(Writer& writer, pid_t process) {
-  // `authors` holds the processes whose writes are not uploaded yet. It grows while uploads fail, so it is bounded.
-  // Beyond the limit, kUnknownProcess is added instead, which makes a close by any process upload the file.
+  // `authors` holds the processes that have written since the last close that uploaded. The set grows while uploads
+  // fail, so it is bounded. Beyond the limit, kUnknownProcess is added instead, which makes a close by any process
+  // upload the file.
   constexpr size_t kMaxAuthors = 1'024;
   writer.authors.insert(writer.authors.size() < kMaxAuthors ? process : kUnknownProcess);
   writer.has_changed_file = true;

@@ -27,7 +27,8 @@
 
 namespace ragfs::fuse {
 
-// The thread that has made a system call, and the ID of the open for writing whose descriptor it has used.
+// The thread that has made a system call, and the open file that it has used. `writer` identifies the open(2) call, and
+// is kNoWriter unless that call was for writing.
 struct Caller {
   pid_t thread = 0;
   WriterId writer = kNoWriter;
@@ -84,7 +85,8 @@ class Writers {
     uint64_t unknown_appends = 0;
     bool has_changed_file = false;
     int last_errno = 0;
-    std::set<pid_t> authors = {};  // the processes that have written since a close last uploaded the file
+    // The processes that have written through this open file since its last close(2) that uploaded.
+    std::set<pid_t> authors = {};
     // A thread whose process is already in `authors`. Further writes by this thread need not read /proc.
     pid_t known_thread = -1;
   };

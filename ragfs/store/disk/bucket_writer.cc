@@ -41,9 +41,9 @@ Result<size_t> BucketWriter::write(std::span<const DiskRecord> records,
   std::vector<MetaEntry> entries;
   entries.reserve(records.size());
   if (const int result = write_data(id, records, entries, data_bytes); result < 0) return abort_bucket(id, result);
-  // Leave the records that were deleted meanwhile out of the meta file, which lists the records that a restart loads. A
-  // delete during this write may not be in the log of deletes, so a restart would bring the record back if the meta
-  // file listed it.
+  // Leave the records that were deleted meanwhile out of the meta file, which lists the records that a restart loads.
+  // Such a delete may be missing from the log of deletes, so a restart would bring the record back if the meta file
+  // listed it.
   std::vector<MetaEntry> live;
   for (size_t i = 0; i < records.size(); ++i) {
     const MetaEntry& entry = entries[i];

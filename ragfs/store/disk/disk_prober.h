@@ -35,7 +35,7 @@ class DiskProber {
              const BucketSet& buckets)
       : config_(config), log_(log), io_(io), fence_(fence), status_(status), buckets_(buckets) {}
 
-  // Resets the count of consecutive bad reads, unless they have already caused a request to test the disk.
+  // Resets the count of consecutive bad reads, unless a test of the disk is already requested.
   void record_good_read();
   // record_bad_read() and record_failed_write() return true if the disk should now be tested. The caller must then wake
   // the thread that calls probe_if_due().

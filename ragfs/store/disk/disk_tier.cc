@@ -172,8 +172,8 @@ void DiskTier::close(Deadline deadline) {
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
   // Mark the shutdown as clean only if nothing suggests a bad disk, because the next run tests the disk only after an
-  // unclean shutdown. A failed write to the log of deletes suggests a bad disk. An interrupted recovery does not, but
-  // it also counts as unclean, as a precaution.
+  // unclean shutdown. A delete that could not be logged suggests a bad disk. An interrupted recovery does not, but it
+  // also counts as unclean, as a precaution.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");
   if (!clean) {

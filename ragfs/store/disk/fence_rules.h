@@ -2,8 +2,8 @@
 //
 // A test disables a rule with FenceRuleSwitch to show that the rule is needed. Without RAGFS_TEST_HOOKS, fence_rule()
 // is the constant `true`. The comment on each rule states the normal behavior, with the rule enabled. The product code
-// never tests a rule that is marked "(mutant)". A patch in tests/mutants adds that test, together with the wrong
-// behavior.
+// never calls fence_rule() for some of the rules. For each of those, a patch in tests/mutants adds the call, together
+// with the wrong behavior.
 //
 // To "fence" a disk is to take it out of service. A "check" (disk_fence.h) decides whether an error means that the disk
 // has failed. The check calls fstat on the cache directory, and fences the disk if fstat fails too. After a failed open
@@ -28,7 +28,8 @@ namespace ragfs {
 enum class FenceRule : uint8_t {
   kFenceNowClass,  // ENODEV, ENXIO, EROFS and ESHUTDOWN fence the disk at once
   kCheckClass,     // EIO and similar errors trigger a health check of the disk
-  // Other errors, such as ENOSPC and EMFILE, never fence the disk. Only a patch in tests/mutants reads this switch.
+  // Errors that do not suggest a disk failure, such as ENOSPC and EMFILE, never fence the disk. Only a patch in
+  // tests/mutants reads this switch.
   kIgnoreClass,
   // Only the result of fstat decides whether the disk has failed; a failed syncfs does not fence it. Only a patch in
   // tests/mutants reads this switch.

@@ -167,8 +167,8 @@ bool Reclaimer::evict_oldest() {
   return true;
 }
 
-// Deletes the bucket's meta file, from which a restart would load its records, durably before it drops the index
-// entries. As long as a restart could still load a record, erase() therefore finds the record in the index and logs the
+// Drops the bucket's index entries only after it has durably deleted the meta file, from which a restart would load the
+// records. As long as a restart could still load a record, erase() therefore finds the record in the index and logs the
 // delete.
 //
 // If the meta file or the data file cannot be deleted, the bucket is registered as a stray (bucket_files.h), so that
@@ -282,10 +282,10 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
-    // Write the records that the purge keeps again. `reinsert` discards a record if its key has changed since `ticket`
-    // was taken. The caller of a purge holds a SecondTier::ScanGuard, which makes every key count as changed, so all
-    // these records would be discarded. A for_scan() ticket ignores the ScanGuard, but still detects a put or erase of
-    // the record's own key.
+    // Pass the records that the purge keeps to `reinsert`, which writes them again. It discards a record if its key has
+    // changed since `ticket` was taken. The caller of a purge holds a SecondTier::ScanGuard, which makes every key
+    // count as changed, so all these records would be discarded. A for_scan() ticket ignores the ScanGuard, but still
+    // detects a put or erase of the record's own key.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

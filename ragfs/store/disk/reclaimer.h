@@ -48,11 +48,12 @@ class Reclaimer {
         tombstones_(tombstones),
         prober_(prober) {}
 
-  // Stops the background thread, and waits for the eviction that it may be running. That eviction ends early if
-  // DiskStatus::set_closing() was called.
+  // Stops the background thread, and waits for its current work, such as an eviction or a test of the disk. An eviction
+  // ends early if DiskStatus::set_closing() was called.
   void stop() { task_.stop(); }
-  // Wakes the background thread, which evicts buckets if space is needed. If the thread cannot be started, nothing is
-  // evicted, so writers find no space on a full disk until a later call starts the thread.
+  // Wakes the background thread, which evicts buckets, tests the disk and requests a compaction of the log of deletes,
+  // each only if needed. If the thread cannot be started, nothing is evicted, so writers find no space on a full disk
+  // until a later call starts the thread.
   void wake() { (void)task_.wake(); }
   // Call this when recovery has finished. It starts an eviction if the recovered buckets exceed the space limits, which
   // may be lower than in the previous run.
@@ -83,8 +84,8 @@ class Reclaimer {
   void remove_strays();
   // Returns false if there is nothing to evict.
   bool evict_oldest();
-  // Deletes the bucket's files and its index entries. `meta` is the list of its records, or nullptr if that list could
-  // not be read.
+  // Deletes the bucket's files, and drops the index entries of the records in `meta`. `meta` is nullptr if the
+  // bucket's list of records could not be read.
   void remove_bucket(const Bucket& bucket, const BucketMeta* meta);
   // Reads up to `max_bytes` of the bucket's records that are still in the index. Unreadable records are skipped.
   std::vector<DiskRecord> read_records(const Bucket& bucket, const BucketMeta& meta, Select select, uint64_t max_bytes);

@@ -41,8 +41,8 @@ class RingPool {
     timed_out,  // the kernel may still write to the buffer, so the pool keeps `pending` until the read ends
     busy,       // no ring was available; nothing was read
   };
-  // Reads `bytes` bytes at `offset` into `buffer`. `pending` must own `buffer`, because the read may continue after a
-  // timeout.
+  // Reads `bytes` bytes at `offset` into `buffer`. `pending` must keep `buffer` alive, because the read may continue
+  // after a timeout.
   Outcome read(int fd, char* buffer, unsigned bytes, uint64_t offset, std::shared_ptr<PendingRead> pending,
                Deadline deadline, ssize_t& result);
   // A ring (an io_uring instance) is abandoned when its caller times out. This function makes the abandoned rings whose

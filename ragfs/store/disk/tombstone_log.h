@@ -46,8 +46,9 @@ class TombstoneLog {
   // stays pending and is written later. If too many tombstones are pending, or the log is closed or abandoned, the
   // tombstone is dropped and counted in failures().
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
-  // Asynchronously rewrites the log without the deletes whose generation number is below `oldest_generation`. No stored
-  // record is old enough for those deletes to apply to it.
+  // Asynchronously rewrites the log without the deletes whose generation number is below `oldest_generation`. The
+  // caller must ensure that no record on the disk, or being written to it, has a lower generation than
+  // `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);
   // Stops writing; call it after the disk was fenced. The log's thread closes the file as soon as its current system
   // call returns.
