@@ -12,7 +12,8 @@
 namespace ragfs {
 namespace {
 
-// Always grants the same ring in this process's own memory. That suffices for a tree that no other process can reach.
+// A LogSource that always returns the same invalidation log, a ring buffer in this process's own memory. That suffices
+// for a backend that no other process can reach.
 class PrivateLogSource final : public LogSource {
  public:
   explicit PrivateLogSource(const Clock& clock) {
@@ -137,7 +138,8 @@ OutsideChangeHistory& Coordinator::outside_changes() { return parts_->follower.o
 
 void Coordinator::report_outside_change(std::vector<ObjectId> objects, Deadline deadline) {
   parts_->follower.require_new_floor(FloorCause::outside_change);
-  parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, deadline);  // This appends the mark.
+  // This call appends the mark that reports the outside change.
+  parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, deadline);
   parts_->announcer.invalidate(std::move(objects), deadline);
   parts_->follower.report_change();
 }
@@ -155,8 +157,9 @@ bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follow
 
 void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
   parts_->follower.set_unwatched(std::move(reason), until, startup);
-  // If clearing the reason has requested a new floor, raise the floor now instead of at the next read. The content that
-  // later writes cache then has a stamp above the floor, and needs no revalidation.
+  // Clearing the reason ends the revalidation of every hit, and requests a new floor. Raise the floor now instead of at
+  // the next read. The entries that are stored by later writes then have a stamp above the floor, and need no
+  // revalidation.
   if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
   parts_->follower.report_change();
 }

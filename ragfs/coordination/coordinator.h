@@ -47,15 +47,17 @@ enum class FloorCause : uint8_t {
 };
 inline constexpr std::array<std::string_view, 8> kFloorCauseNames = {
     "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed", "mark_skipped", "outside_change"};
-using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCause
+// How often the floor has risen, indexed by FloorCause.
+using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;
 
 struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
-  std::string reason;                         // For the mode `revalidate`: the cause and the remedy.
-  StartupPhase startup = StartupPhase::none;  // Set if a normal start is the cause of that mode.
-  // True if, during the last five minutes and after this node's first write, the epoch record has changed to name the
-  // log of another host, another container or a process with other settings. Hosts that share one Redis all name the
-  // same log, so they do not set this flag.
+  std::string reason;                         // If `mode` is `revalidate`: its cause, and the remedy.
+  StartupPhase startup = StartupPhase::none;  // Set if `reason` is a normal part of the start-up.
+  // True if another user of the backend has recently chosen a log that this process does not share. That is, during the
+  // last five minutes and after this process's first write, the backend's epoch record has changed to name the log of
+  // another host, another container or a process with other settings. Hosts that share one Redis all name the same log,
+  // so they do not set this flag.
   bool has_foreign_user = false;
   uint64_t epoch_changes = 0;
   uint64_t gaps = 0;
@@ -65,15 +67,16 @@ struct CoordinationStatus {
 };
 
 struct CoordinatorOptions {
-  // The object for the whole tree (the subtree at its root). A mark that raises the floor names this object.
+  // The ID by which log entries refer to the whole backend (the subtree at its root). A mark that raises the floor
+  // names this ID.
   ObjectId root = 0;
   // If false, the node only writes. It then does not join the log before its first write.
   bool caches = true;
   const Clock* clock = &boot_clock();
-  // Called when the mode or the reason changes. The call holds no lock, and may come from any thread, including the
-  // constructor's.
+  // Called when CoordinationStatus::mode or CoordinationStatus::reason changes. The call holds no lock, and may come
+  // from any thread, including the constructor's.
   std::function<void(const CoordinationStatus&)> on_change;
-  // Called for each rise of the floor, under the same conditions as `on_change`.
+  // Called for each rise of the floor. The call holds no lock, and may come from any thread.
   std::function<void(FloorCause)> on_floor_rise = {};
 };
 
@@ -93,9 +96,10 @@ class Coordinator {
   // Like is_current(), but renews the leases and polls as necessary. If it returns false, the read must revalidate.
   bool make_current(Deadline deadline);
   const LogView& view() const;
-  // True if make_current() would have to wait for a read of the epoch record.
+  // True if make_current() would have to wait for a read of the backend's epoch record, which names the current log.
   bool needs_epoch_lease() const;
-  // Counts as a use of this node, like a read, so that the background thread keeps renewing the epoch lease.
+  // Tells the background thread that this process is in use, as a read does. The thread then keeps renewing the epoch
+  // lease, which is the right to rely on the current epoch without asking the backend.
   void keep_epoch_lease();
   // Sets how long the background thread keeps renewing the epoch lease after the last use. The default is one minute.
   void set_idle_timeout_ms(int64_t timeout_ms);
@@ -111,7 +115,7 @@ class Coordinator {
   // node's start are not considered.
   bool may_have_missed_write(int64_t age_ns) const;
   const UnknownOutcomes& unknown_outcomes() const;
-  // See LogGrant::has_unannounced_writes.
+  // True if some RAGFS processes are known to write this backend without appending to its invalidation log.
   bool has_unannounced_writes() const noexcept;
 
   // A mutation that has been announced in the log. If this object is destroyed without commit(), the intent stays open
@@ -138,8 +142,9 @@ class Coordinator {
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
   // Returns an IntentLock, which uses `intent` as a lock between processes. The caller must still call its acquire().
   std::unique_ptr<IntentLock> lock_of(Intent& intent, LockedObjects objects);
-  // Returns the time before which this object must not be destroyed and the process must not exit. Until then, this
-  // process's ring holds a lock that guards a request in transit (deferred_wait.h). The time is at most 12 s away.
+  // Returns the time before which this object must not be destroyed and the process must not exit. Until then, the log
+  // in shared memory must stay open, because it holds a lock for a backend request that may still arrive
+  // (deferred_wait.h). The time is at most 12 s away.
   Deadline deferred_wait_end() const;
 
   struct Committed {
@@ -173,10 +178,10 @@ class Coordinator {
   // its older cache entries of these objects. If the append fails, is_current() is false until the floor has been
   // raised.
   void require_revalidation(std::span<const ObjectId> objects);
-  // While `reason` is not empty, every hit is revalidated. Callers set a reason while outside changes may go unnoticed:
-  // with `cache.shared`, or while a DirectoryWatcher may miss changes. Clearing the reason raises the floor.
-  // Passing `until` starts an upgrade period, during which a program that does not use the log is expected to write.
-  // The first read after `until` clears the reason.
+  // Turns the revalidation of every hit on or off. It is on while `reason`, a message for the operator, is not empty.
+  // Callers set a reason while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may
+  // miss changes. Clearing the reason raises the floor. Passing `until` starts an upgrade period, during which a
+  // program that does not use the log is expected to write. The first read after `until` clears the reason.
   void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
   bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;

@@ -18,26 +18,29 @@ namespace ragfs {
 
 class DeferredWait {
  public:
-  // Records that some process has kept a lock until `expiry` in the log of `epoch`.
+  // Records that some process has left a lock in the log of `epoch` after its mutation ended (a "kept" lock), and that
+  // this lock ends at `expiry`.
   void on_kept_lock(uint64_t epoch, Deadline expiry) {
     const MutexLock lock(mutex_);
     if (epoch != epoch_) end_of_earlier_epochs_ = end_;
     epoch_ = epoch;
     end_ = later(end_, expiry);
   }
-  // Returns when a writer in `epoch` may proceed: the last expiry of the kept locks that were seen in other epochs. The
-  // time is in the past if there are no such locks.
+  // Returns the time until which a writer in `epoch` must wait for the locks that finished mutations have left in the
+  // logs of other epochs. The time is in the past if this process has seen no such lock.
   Deadline end_in(uint64_t epoch) const {
     const MutexLock lock(mutex_);
     return epoch == epoch_ ? end_of_earlier_epochs_ : end_;
   }
 
-  // Records that this process has kept a lock in a ring, and must therefore keep the ring open until `expiry`.
+  // Records that a finished mutation of this process has left a lock in the log in shared memory. The process must
+  // therefore keep that log open until `expiry`.
   void stay_until(Deadline expiry) {
     const MutexLock lock(mutex_);
     end_of_stay_ = later(end_of_stay_, expiry);
   }
-  // Returns the latest time that was passed to stay_until(). Once it has passed, the process may close the ring.
+  // Returns the latest time that was passed to stay_until(). Once it has passed, the process may close the log in
+  // shared memory.
   Deadline end_of_stay() const {
     const MutexLock lock(mutex_);
     return end_of_stay_;

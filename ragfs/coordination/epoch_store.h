@@ -17,7 +17,8 @@ namespace ragfs {
 // Identifies one state of the epoch record, for compare-and-swap. The default value stands for a missing record.
 struct EpochVersion {
   bool exists = false;
-  std::optional<std::string> tag = {};  // Without a tag, an existing record can be read but not replaced.
+  // The record's version in the backend, such as an ETag. Without it, an existing record can be read but not replaced.
+  std::optional<std::string> tag = {};
   friend bool operator==(const EpochVersion&, const EpochVersion&) = default;
 };
 
@@ -40,7 +41,9 @@ class EpochStore {
   // Errors: not_supported (no conditional writes), permission_denied, read_only. After any other error, the record may
   // have been written, so read it again.
   virtual Result<Swap> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) = 0;
-  // Returns StoredEpoch::incarnation. Errors: the backend's.
+  // Returns the value that tells apart copies of this backend, such as a database and its replica
+  // (StoredEpoch::incarnation).
+  // Errors: those of the backend.
   virtual Result<uint64_t> read_incarnation(Deadline /*deadline*/) { return 0; }
   // Returns the name of another tree that contains this tree and has its own epoch record, or "" if none was found.
   virtual std::string find_enclosing_tree(Deadline /*deadline*/) { return ""; }

@@ -8,10 +8,11 @@ namespace {
 // A reader waits at most one lease for the epoch record. The lease counts from the request, so a later answer would
 // grant a lease that has already ended.
 constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
-// How long a reader waits for another thread that is asking the source. The reader then revalidates instead, because
-// that thread may be a writer that waits for seconds until a pending epoch becomes active.
+// How long a reader waits for another thread that is renewing the epoch lease. The reader then revalidates instead,
+// because that thread may be a writer that waits for seconds until a pending epoch becomes active.
 constexpr int64_t kReaderGateTimeoutMs = 250;
-// Limits a whole renewal in the background, including its attempts to open a log and to change the epoch record.
+// The time limit for one renewal of the epoch lease in the background, including its attempts to open a log and to
+// change the epoch record.
 constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
 
 }  // namespace
@@ -59,8 +60,9 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
     if (result && (!(*result)->grant.may_write || (*result)->epoch_lease_until_ns < at_ns)) {
       result = fail(ErrorCode::unavailable, "the epoch record does not permit writes yet");
     }
-    // A short-lived command may join its log only now, at its first write. The log's first reply is always a gap, and a
-    // gap during a write keeps the written content from being cached. So get that reply now, before the intent.
+    // A short-lived command may join its log only now, at its first write. The log's first reply always reports missed
+    // entries (a gap), and a gap during a write keeps the written content from being cached. So get that reply now,
+    // before the intent.
     if (must_acquire && result && (*result)->grant.log != nullptr && follower_.needs_new_floor()) {
       follower_.raise_floor(**result, LogFollower::kRequestTimeoutMs, deadline);
     }

@@ -33,8 +33,9 @@ constexpr int64_t kDrainMs = 1'000;
 constexpr int64_t kMaxLockWaitMs = 30'000;
 constexpr int kMaxLockPollMs = 25;
 constexpr size_t kMaxForbiddenStates = 64;
-// A mutation relies on its kept lock, instead of waiting, only while fewer intents than this are open. A full ring
-// drops the intents that expire first, and kept locks have a shorter TTL than ordinary intents.
+// A mutation may leave a lock in the log for a late request, and return without waiting for that lock's expiry. It does
+// so only while fewer intents than this are open. The reason is that a full log in shared memory drops the intents that
+// expire first, and such locks have a shorter TTL than ordinary intents.
 constexpr size_t kMaxOpenIntentsToDefer = Ring::kSlots / 2;
 
 ObjectId forbidding_object(uint64_t state) { return mix64(state) & ~ObjectId{1}; }
@@ -43,8 +44,8 @@ std::unexpected<Error> still_locked() {
   return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
 }
 
-// Derives, from each of `subtrees`, the object that an intent names to lock that subtree exclusively. No cache entry
-// depends on these objects, so naming them invalidates nothing.
+// Maps the ID of each of `subtrees` to a second ID, which an intent names to lock that subtree exclusively. No cache
+// entry depends on these second IDs, so naming them invalidates nothing.
 std::vector<ObjectId> exclusive_objects(std::vector<ObjectId> subtrees) {
   for (ObjectId& object : subtrees) object = mix64(object) & ~ObjectId{1};
   std::ranges::sort(subtrees);
@@ -81,8 +82,8 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
 
 IntentLock::~IntentLock() {
   intent_.entry.objects = changed_;
-  // If the epoch has no invalidation log, Coordinator::commit() appends nothing. The intent may be open in the lock
-  // log, so commit it here.
+  // If the epoch has no invalidation log, Coordinator::commit() appends nothing. The intent may be open in the separate
+  // log that serves only for locks (LogGrant::lock_log), so commit it here.
   if (intent_.session->grant.log == nullptr) close(intent_.entry.id);
 }
 
@@ -123,19 +124,20 @@ void IntentLock::forbid(uint64_t state) {
 bool IntentLock::is_forbidden(uint64_t state) const {
   if (log() == nullptr) return false;
   // holders_of() returns nullopt after a change of the epoch. Returning false is then safe, because the caller's
-  // request must still pass confirm(). That call either fails, or takes the lock again and first waits for the kept
-  // locks of the earlier epoch.
+  // request must still pass confirm(). That call either fails, or takes the lock again and first waits for the locks
+  // that finished mutations have left in the earlier epoch's log.
   const std::optional<std::vector<uint64_t>> holders = holders_of({forbidding_object(state)});
   return holders && !holders->empty();
 }
 
-// Our own intent stays open during this wait. That cannot cause a deadlock, because we wait only for kept locks, whose
-// mutations have ended and wait for nothing.
+// Our own intent stays open during this wait. That cannot cause a deadlock, because we wait only for locks that
+// finished mutations have left in the log, and those mutations wait for nothing.
 Result<void> IntentLock::wait_until_allowed(uint64_t state, Deadline deadline) {
   for (int attempt = 0; is_forbidden(state); ++attempt) {
     if (caller_gave_up(deadline)) return still_locked();
     RAGFS_RETURN_IF_ERROR(renew());
-    // Ignore a failed poll. Even without replies from the log, holders_of() omits the kept lock once it has expired.
+    // Ignore a failed poll. Even without replies from the log, holders_of() omits the lock that we wait for once that
+    // lock has expired.
     (void)poll(attempt);
   }
   return {};
@@ -152,8 +154,8 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
   const Deadline expiry = Deadline::in_ms(kExpiryMs);
-  // Record the kept lock for this process directly, because the append below may fail. Other processes learn of the
-  // lock from the log if the append succeeds.
+  // The lock stays in the log after this mutation. Record it in this process's memory first, because the append below
+  // may fail. Other processes learn of the lock from the log if the append succeeds.
   if (!only_lock_files_) announcer_.follower().deferred_wait().on_kept_lock(intent_.session->grant.epoch, expiry);
   if (is_lost()) return expiry;
   LogEntry kept = intent_.entry;
@@ -167,9 +169,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   if (!exchange(&kept)) return expiry;
   if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;
 
-  // The lock is in a ring or in the lock log, so a later writer may miss it: a ring is freed when its last process
-  // exits, and other hosts may use another log. The caller therefore waits for the lock's expiry, unless the wait can
-  // be deferred. In that case, this process keeps the ring open until the expiry.
+  // The lock is not in a Redis invalidation log, so a later writer may miss it: a log in shared memory (a ring) is
+  // freed when its last process exits, and other hosts may use another log. The caller therefore waits for the lock's
+  // expiry, unless the wait can be deferred. In that case, this process keeps the ring open until the expiry.
   if (wait == Wait::by_caller || !can_defer_wait()) return expiry;
   announcer_.follower().deferred_wait().stay_until(expiry);
   return at_once;
@@ -178,8 +180,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
 InvalidationLog* IntentLock::log() const {
   const LogGrant& grant = intent_.session->grant;
   if (grant.log != nullptr) return grant.log.get();
-  // Every reply of the lock log is a gap, because we always ask from position 0. If `reply` is not a gap, the append to
-  // the lock log has failed, and the mutation has no lock.
+  // There is no invalidation log, so the intent went to lock_log, which serves only for locks. We always read that log
+  // from position 0, so each of its replies has `gap` set. If `gap` is not set, the append has failed, and the mutation
+  // has no lock.
   return intent_.reply.gap ? grant.lock_log.get() : nullptr;
 }
 
@@ -308,8 +311,8 @@ Result<void> IntentLock::renew() {
   if (!is_lost() && log() != nullptr && age_ms() >= kIntentRenewalMs) {
     const uint64_t old_id = intent_.entry.id;
     const int64_t usable_until_ns = intent_.sent_ns + kIntentUsableMs * kNsPerMs;
-    // Do not cache the written content after a renewal. The new intent would start a new overlap check, which would
-    // miss the changes since the first intent.
+    // Do not cache the written content after the lock has been renewed. The new intent would start a new search for
+    // concurrent changes of the same paths, and that search would miss the changes since the first intent.
     intent_.covering.clear();
     const Result<void> appended = announcer_.append_intent(intent_, Deadline::never());
     append_to_lock_log();
@@ -342,7 +345,8 @@ Result<void> IntentLock::confirm(Deadline deadline) {
   if (acquired) acquired = acquire(deadline);
   if (!acquired) {
     lose();
-    // Do not try to take the lock again, so that the other requests of a batch fail at once.
+    // Taking the lock again has failed. Call require() to prevent further attempts, so that the other requests of a
+    // batch fail at once.
     require();
   }
   return acquired;

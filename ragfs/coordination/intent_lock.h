@@ -30,10 +30,10 @@ class MutationAnnouncer;
 
 // The objects (hashes) that identify the locked paths in the log.
 struct LockedObjects {
-  std::vector<ObjectId> subtrees;   // The subtrees at the paths.
-  std::vector<ObjectId> enclosing;  // The subtrees at and above the paths.
-  // The files and listings at the paths. A mutation below a path also names that path's listing, so these objects
-  // detect it too.
+  std::vector<ObjectId> subtrees;   // The ID of the subtree at each locked path.
+  std::vector<ObjectId> enclosing;  // The IDs of the subtrees at and above the locked paths.
+  // The IDs of the file and the listing at each locked path. A mutation below a locked path also names that path's
+  // listing, so these IDs also detect such a mutation.
   std::vector<ObjectId> entries;
   bool only_lock_files = false;  // True if all paths are the lock files of path locks.
 };
@@ -50,14 +50,15 @@ class IntentLock {
   // them for at most this time.
   static constexpr int64_t kExpiryMs = kIntentLockExpiryMs;
   // After a backend call with an unknown outcome, a second intent keeps the paths uncached for a while. That intent
-  // includes this object, which tells other mutations not to treat it as a lock.
+  // includes this special ID, which tells other mutations not to treat the intent as a lock.
   static constexpr ObjectId kLateCallObject = 2;
 
   // Whether the lock stays in the log after its mutation, and in which mode. `as_held` means exclusive if the lock has
   // ever been exclusive, and otherwise shared. The values are ordered from the weakest to the strongest.
   enum class Kept : uint8_t { no, shared, as_held, exclusive };
-  // A lock that is kept in a ring disappears with the ring's last process, so somebody must wait for the lock's expiry.
-  // With `by_caller`, the mutation returns only after the expiry.
+  // Says who waits for a lock that stays in the log after its mutation. Somebody must wait for its expiry, because a
+  // log in shared memory (a ring) disappears with its last process. With `by_caller`, the mutation returns only after
+  // the expiry.
   enum class Wait : uint8_t {
     by_caller,
     // The mutation returns at once, and processes wait only before they exit or write in another epoch
@@ -65,7 +66,8 @@ class IntentLock {
     deferred,
   };
 
-  // See Coordinator::lock_of().
+  // Makes a lock from `intent`, which must already be announced. The caller must still call acquire(). Use
+  // Coordinator::lock_of() to create an IntentLock.
   IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects);
   // The destructor must run before the intent is committed. It is the commit that releases the lock.
   ~IntentLock();
@@ -99,9 +101,10 @@ class IntentLock {
   // other mutations wait before they bring the backend back into that state.
   void forbid(uint64_t state);
   // Call this after keep_until_expiry() if the backend may ignore the conditions of requests. guard_late_requests()
-  // then treats Wait::deferred as Wait::by_caller.
+  // then makes the mutation itself wait wherever Wait::deferred would have postponed the wait.
   void refuse_deferred_wait() { backend_wait_ = Wait::by_caller; }
-  // Whether another mutation has passed `state` to forbid(), and its kept lock has not expired yet. Sends no request.
+  // Whether another mutation has passed `state` to forbid(), because its late request could take effect in that state,
+  // and the lock that it has left in the log has not expired yet. Sends no request.
   bool is_forbidden(uint64_t state) const;
   // Waits until is_forbidden(state) is false. Must be called before a request that could bring the backend back into
   // `state`.
@@ -118,7 +121,7 @@ class IntentLock {
     exclusive_in_log,  // The intent is exclusive, but other writers are not yet known to be excluded.
     exclusive,
     lost_shared,
-    lost_exclusive,  // make_exclusive() does not take the lock again from this state.
+    lost_exclusive,  // An exclusive lock was lost. make_exclusive() does not take it again from this state.
   };
   enum class OnLoss : uint8_t { take_again, stop };
 
@@ -155,36 +158,42 @@ class IntentLock {
   // nullopt if the log has failed or the epoch has changed.
   std::optional<std::vector<uint64_t>> find_blockers(Deadline deadline);
   void wait_for(const std::vector<uint64_t>& blockers, Deadline deadline);
-  // Waits until this node has an epoch lease. While the epoch record cannot be read, it keeps renewing the lock, which
-  // must be a required one.
+  // Waits until this node has an epoch lease. While the epoch record cannot be read, it keeps renewing the IntentLock.
+  // require() must have been called before.
   // Errors: lock_conflict at the deadline, or after 30 s.
   Result<void> wait_for_epoch_lease(Deadline deadline);
-  // If locks were kept in the log of an earlier epoch, releases this lock, waits until they have expired, and appends
-  // the intent again.
+  // If finished mutations have left locks in the log of an earlier epoch, releases this lock, waits until those locks
+  // have expired, and appends the intent again.
   // Errors: as acquire().
   Result<void> finish_deferred_wait(Deadline deadline);
-  // Whether the mutation may return before the expiry of the lock that it has just kept in a ring (Wait::deferred).
+  // Whether the mutation may return before the expiry of the lock that it has just left in a log in shared memory
+  // (Wait::deferred).
   bool can_defer_wait() const;
   int64_t age_ms() const;
 
   MutationAnnouncer& announcer_;
   Coordinator::Intent::State& intent_;
-  const std::vector<ObjectId> changed_;    // The objects that the intent names while it is shared.
-  const std::vector<ObjectId> exclusive_;  // The additional objects that it names while it is exclusive.
-  // An exclusive intent at or above our paths names at least one of these objects. Sorted.
+  // The IDs of the files, listings and subtrees that the mutation changes. A shared lock's intent names only these.
+  const std::vector<ObjectId> changed_;
+  // The IDs that the intent names in addition to changed_ while the lock is exclusive.
+  const std::vector<ObjectId> exclusive_;
+  // The sorted IDs that stand for exclusive locks on our paths and on their ancestors. If another intent has one of
+  // these IDs, this lock must wait.
   const std::vector<ObjectId> blocking_;
-  // Every intent that overlaps our paths names at least one of these objects. Sorted.
+  // The sorted IDs by which we recognize a mutation that overlaps our paths: its intent has at least one of them.
   std::vector<ObjectId> overlapping_;
   const bool only_lock_files_;
   State state_ = State::shared;
-  // Remembered separately from state_, because confirm() takes a lost exclusive lock again as a shared lock.
+  // True if the lock has ever been exclusive. state_ does not show that, because confirm() takes a lost exclusive lock
+  // again as a shared lock.
   bool has_been_exclusive_ = false;
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
-  // One object for each call of forbid(), up to a limit. A lock that is kept as a shared lock names them in addition to
-  // changed_.
+  // One ID for each backend state that was passed to forbid(), up to a limit. If the lock stays in the log as a shared
+  // lock after the mutation, its intent names these IDs in addition to changed_.
   std::vector<ObjectId> forbidden_;
-  Wait backend_wait_ = Wait::deferred;  // Wait::by_caller after refuse_deferred_wait().
+  // The kind of wait that the backend permits. refuse_deferred_wait() sets it to Wait::by_caller.
+  Wait backend_wait_ = Wait::deferred;
 };
 
 }  // namespace ragfs

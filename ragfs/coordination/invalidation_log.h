@@ -21,10 +21,13 @@ namespace ragfs {
 // KeySpace::key_hash(), with the lowest bit set only for a subtree.
 using ObjectId = uint64_t;
 
-inline constexpr size_t kMaxLogObjects = 500;  // The limit for one log entry.
+inline constexpr size_t kMaxLogObjects = 500;  // The most ObjectIds that one log entry can have.
 inline constexpr int64_t kIntentTtlMs = 30'000;
-inline constexpr int64_t kIntentLockExpiryMs = 12'000;  // see IntentLock
-// The length of the epoch lease and of the presence lease. All nodes must use the same value, so it is not a setting.
+// Other processes ignore an IntentLock once they have seen its intent open for this long.
+inline constexpr int64_t kIntentLockExpiryMs = 12'000;
+// The length of two leases: the epoch lease, for which a process relies on its last read of the epoch record, and the
+// presence lease, for which it relies on its last search for writers with another log on its host. All processes must
+// use the same value, so it is not a setting.
 inline constexpr int64_t kLeaseMs = 2'000;
 
 // The clock of all leases. Its monotonic_ns() is CLOCK_BOOTTIME, which keeps running while the host is suspended.
@@ -35,8 +38,8 @@ enum class LogEntryKind : uint8_t {
   intent = 1,  // A mutation begins.
   commit = 2,  // A mutation has ended.
   expiry = 3,  // The log has closed an intent that was not committed in time.
-  // Advances the head of the log without a mutation. The node that appends the mark thus gets a position above all
-  // existing stamps, including those of running fills, and revalidates the cache entries below that position.
+  // Advances the log's latest position without a mutation. The node that appends the mark thus gets a position above
+  // all existing stamps, including those of running fills, and revalidates the cache entries below that position.
   mark = 4,
 };
 

@@ -7,14 +7,16 @@ namespace {
 
 constexpr int64_t kRenewerTickMs = 500;
 constexpr int64_t kRecentReadMs = 1'000;
-// The number of ticks between two reads of the epoch record. Even an idle node reads the record, because it must notice
-// a new epoch: its presence locks for the old log would make the other processes on its host revalidate.
+// The number of ticks of 500 ms between two reads of the epoch record. Even an idle node reads the record, because it
+// must notice a new epoch: otherwise it would still appear to use the old log, which would make the other processes on
+// its host revalidate.
 constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
-// An idle node stops probing for foreign writers after kMaxSlowProbes slow probes in a row. For each probe, the kernel
-// walks the presence locks of all nodes on the host, so the total cost is quadratic: 170 idle nodes would use most of a
-// core. A few slow probes are tolerated, because they may only mean that the thread was preempted.
+// An idle node stops probing for writers on its host that use another log after kMaxSlowProbes slow probes in a row.
+// For each probe, the kernel walks the presence locks of all nodes on the host, so the total cost is quadratic: 170
+// idle nodes would use most of a core. A few slow probes are tolerated, because they may only mean that the thread was
+// preempted.
 constexpr int64_t kSlowProbeNs = kNsPerMs;
 constexpr int64_t kMaxSlowProbes = 20;
 
@@ -101,8 +103,9 @@ void LeaseRenewer::tick() {
   bool is_gone = follower_.lost_epoch() != 0;
   bool is_leased = true;
   bool has_log = false;
-  // Hold the session only inside this block, and not during the renewal below. The renewal may start a new session,
-  // which would mistake the presence locks of the old session for those of a foreign process.
+  // Release `session` before the epoch lease is renewed below, because it holds the presence locks, which show the
+  // other processes on this host which log we use. The renewal may start a new session, which would mistake the
+  // presence locks of the old session for those of a process with another log.
   if (const std::shared_ptr<LogSession> session = follower_.session()) {
     has_log = session->grant.log != nullptr;
     is_gone = is_gone || (has_log && session->grant.log->is_replaced());
@@ -119,15 +122,16 @@ void LeaseRenewer::tick() {
 void LeaseRenewer::request_epoch_renewal() {
   if (is_renewing_epoch_.exchange(true)) return;  // A renewal is running. The next tick tries again.
   ticks_since_renewal_ = 0;
-  if (!epoch_task_.wake()) (void)renew_epoch();  // Without a second thread, renew on this thread.
+  // If the thread of epoch_task_ cannot be started, renew on this thread.
+  if (!epoch_task_.wake()) (void)renew_epoch();
 }
 
 Deadline LeaseRenewer::renew_epoch() {
   epochs_.renew_in_background();
   is_renewing_epoch_ = false;
-  // After a change of the epoch, leave the first probe and the new floor to the thread of task_. That thread may still
-  // hold the previous session in tick(), and a probe from here would mistake that session's presence locks for those of
-  // a foreign process.
+  // After a change of the epoch, the process must search for writers with another log, and raise its floor. Leave both
+  // to the thread of task_. That thread may still hold the previous epoch's presence locks in tick(), and a search from
+  // here would mistake those locks for another process's.
   if (follower_.needs_new_floor()) should_catch_up_ = true;
   (void)task_.wake();
   return Deadline::never();
@@ -135,8 +139,8 @@ Deadline LeaseRenewer::renew_epoch() {
 
 bool LeaseRenewer::stays_current() const {
   if (!options_.caches) return false;
-  // A node in the mode `revalidate` keeps probing and polling even if it is idle. Its readers neither probe nor
-  // poll, so the node depends on this thread to get its leases back.
+  // A process that currently revalidates every hit keeps renewing its leases in the background even if it is idle. Its
+  // readers do not try to renew them, so only this thread can end that state.
   return consecutive_slow_probes_ < kMaxSlowProbes || !recently_used_until_.expired() || follower_.is_blocked();
 }
 

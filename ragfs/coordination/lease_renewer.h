@@ -22,9 +22,10 @@ namespace ragfs {
 
 class LeaseRenewer {
  public:
-  // How long a read waits for the lock of a ring before it revalidates.
+  // How long a read waits for the mutex of the log in shared memory (the ring) before it revalidates.
   static constexpr int64_t kReadRingTimeoutMs = 1;
-  // How long the append of a mark, or a poll, waits for the lock of a ring if it is not part of a read.
+  // How long a process waits for the mutex of the log in shared memory (the ring) when it appends a mark or polls,
+  // except during a read.
   static constexpr int64_t kMarkRingTimeoutMs = 100;
 
   // The arguments must outlive the renewer. The destructor interrupts a running request of the background thread.
@@ -56,10 +57,11 @@ class LeaseRenewer {
   Deadline renew_epoch();
   // Whether the background thread keeps the presence lease and the view of the log up to date.
   bool stays_current() const;
-  // Renews the presence lease, and counts slow probes.
+  // Renews the presence lease by looking for writers on this host that use another log. Counts how many of these probes
+  // in a row were slow.
   void probe(const LogSession& session);
-  // If the node was read recently, polls Redis before the read lease ends, so that hits need not wait for a poll.
-  // Returns the time of the next poll.
+  // If this process has served a read recently, polls Redis before the read lease ends, so that hits need not wait for
+  // a poll. Returns the time of the next poll.
   Deadline poll_ahead();
 
   const CoordinatorOptions& options_;
@@ -67,7 +69,8 @@ class LeaseRenewer {
   EpochTracker& epochs_;
 
   SerialGate poll_gate_;
-  int64_t poll_failed_at_ns_ = INT64_MIN;  // used inside poll_gate_
+  // When a request to the log last failed in catch_up(). Accessed only inside poll_gate_.run().
+  int64_t poll_failed_at_ns_ = INT64_MIN;
   std::atomic<bool> was_used_{false};
   std::atomic<bool> polls_ahead_{false};
   std::atomic<bool> started_{false};
@@ -76,7 +79,7 @@ class LeaseRenewer {
   std::atomic<bool> should_catch_up_{false};
 
   // Used by the background thread only.
-  Deadline next_tick_;  // start() sets the first one
+  Deadline next_tick_;  // When tick() runs next. start() sets the first time.
   Deadline recently_read_until_ = Deadline::at_ns(0);
   Deadline recently_used_until_ = Deadline::at_ns(0);
   int64_t ticks_since_renewal_ = 0;

@@ -7,9 +7,10 @@
 namespace ragfs {
 namespace {
 
-// `objects` belongs to one log item. If the item's chain includes `listing`, adds the child that may have changed to
-// `children`. Returns false if the item names `listing` before any chain marker, because any child may then have
-// changed.
+// Finds the child of the directory `listing` that one log item may have changed, and adds it to `children`. The item's
+// `objects` are the IDs that it changes directly, then a ChainMarker, and then the listings of further ancestors, from
+// the deepest to the root. Returns false if `listing` is among the directly changed IDs, because any child may then
+// have changed.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
   if (named == objects.end()) return true;
@@ -45,8 +46,8 @@ void ListingHistory::add(const LogEntry& entry) {
   }
   if (entry.kind != LogEntryKind::mark) open_intents_.erase(entry.id);
   if (entry.objects.empty()) return;
-  // Only the items of object stores have chains. Store nothing until the first chain appears, so that other backends
-  // use no memory for the history.
+  // Only mutations of object stores name their ancestors' listings after a ChainMarker. Store nothing until the first
+  // such item appears, so that other backends use no memory for the history.
   if (items_.empty() && std::ranges::none_of(entry.objects, is_chain_marker)) {
     complete_after_ = entry.position;
     return;

@@ -24,8 +24,9 @@
 
 namespace ragfs {
 
-// Says how the child of a listing in a chain may change. A marker applies to all listings up to the next marker. These
-// values are a part of the log's format.
+// A special value among the IDs of a log item. The listings that follow it are ancestors of the changed path, and the
+// marker says how the one affected child of each may change. A marker applies to all listings up to the next marker.
+// These values are a part of the log's format.
 enum class ChainMarker : ObjectId {
   child_may_appear = 4,  // The child may appear as a directory. If it already exists, it stays as it is.
   child_may_change = 6,  // The child may change in any way.
@@ -68,9 +69,11 @@ class ListingHistory {
   uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t complete_after_ RAGFS_GUARDED_BY(mutex_) = UINT64_MAX;  // No item after this position is missing.
   std::deque<Item> items_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::pair<ObjectId, uint64_t>> index_ RAGFS_GUARDED_BY(mutex_);  // (object, position) for all of items_
-  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;                             // The number of objects in items_.
-  std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_ RAGFS_GUARDED_BY(mutex_);  // by ID
+  // Has the pair (object ID, log position) for each object of each item in items_.
+  std::set<std::pair<ObjectId, uint64_t>> index_ RAGFS_GUARDED_BY(mutex_);
+  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;  // The number of objects in items_.
+  // The objects of each open intent, by the intent's ID.
+  std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

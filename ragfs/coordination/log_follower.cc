@@ -13,11 +13,12 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxRecentRings = 8;
-// Further differences are not remembered. The next revalidation of their cache entries finds them again.
+// The most differences between cache entries and the backend that are remembered while the log is unreachable. Further
+// differences are dropped; the next revalidation of their entries finds them again.
 constexpr size_t kMaxDifferences = 64;
-// While an intent is open in a ring, the readers that may block poll the ring at this interval, because a ring expires
-// an intent only during a request. Correctness does not depend on these polls: an overdue intent that stays open in the
-// view only prevents hits on its own paths.
+// While an intent is open in the log in shared memory (the ring), blocking reads poll the ring at this interval,
+// because a ring expires an intent only during a request. Correctness does not depend on these polls: an overdue intent
+// that stays open in the view only prevents hits on its own paths.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 
 // Shortens a lease by 1 %, so that it ends in time even if the clock rates of two hosts differ by that much.
@@ -52,7 +53,7 @@ LogFollower::LogFollower(const CoordinatorOptions& options)
 // --- Reads ---
 
 bool LogFollower::is_just_behind_ring() const noexcept {
-  constexpr uint64_t kMaxLag = 4096;  // in positions of the ring
+  constexpr uint64_t kMaxLag = 4096;  // The most log positions by which the view may be behind.
   const std::atomic<uint64_t>* const head = shared_head_.load(std::memory_order_acquire);
   if (head == nullptr || !is_before(current_until_ns_)) return false;
   const uint64_t position = view_.position();
@@ -119,8 +120,8 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
     problems_.grant_startup = grant.startup;
   }
   previous = session_;
-  // If the log was reported lost, start a new session even if the same log is granted again. That can happen if the
-  // report came from another Redis server.
+  // If the log was reported lost, start a new session, with an empty view, even if the LogSource returns the same log
+  // again. That can happen if the report came from another Redis server.
   if (previous != nullptr && !log_is_lost_ && previous->grant.epoch == grant.epoch &&
       previous->grant.log == grant.log && previous->grant.lock_log == grant.lock_log &&
       previous->grant.may_write == grant.may_write) {
@@ -201,8 +202,8 @@ uint64_t LogFollower::next_id() {
 Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                                        Deadline deadline) {
   RAGFS_DCHECK(session.grant.log != nullptr);
-  // A node that does not cache never updates its view, so `after` is always 0 for it. The reply is then a gap, which is
-  // short because it has only the open intents.
+  // A node that does not cache never updates its view, so `after` is always 0 for it. The reply then has `gap` set, and
+  // is short because it has only the open intents.
   const Stamp applied = view_.now();
   const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;
   const int64_t sent_ns = clock_.monotonic_ns();
@@ -250,8 +251,8 @@ void LogFollower::abandon_open_intents() {
 
 void LogFollower::note_log_failure(const LogSession& session, const Error& error) {
   const bool is_lost = error.code == ErrorCode::not_found;
-  // A timeout of a ring is not a failure of the log. It means that another process holds the ring's lock, usually only
-  // for a moment.
+  // A timeout of the log in shared memory (the ring) is not a failure of that log. It means that another process holds
+  // the ring's lock, usually only for a moment.
   if (session.is_ring && !is_lost) return;
   const MutexLock lock(mutex_);
   if (session_.get() != &session) return;
@@ -286,8 +287,8 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
   if (session_.get() != &session) return;
   set_problem(problems_.presence, probe ? "" : probe.error().message);
   if (probe) {
-    // If the previous lease has lapsed, raise the floor. A writer with another log may have changed files and exited in
-    // the meantime.
+    // If the last search for writers with another log is too old (the presence lease has lapsed), raise the floor. Such
+    // a writer may have changed files and exited in the meantime.
     if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) {
       request_floor(FloorCause::presence_lapsed);
     }
@@ -307,8 +308,8 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
   const int64_t now_ns = clock_.monotonic_ns();
   const MutexLock lock(mutex_);
   if (problems_.log.empty() || &problems_.first() != &problems_.log || floors_raised_ != floors_required_) return;
-  // Remember the difference only if the epoch lease and the presence lease are valid, and the epoch is not new.
-  // Otherwise a RAGFS writer with another log may have caused the difference.
+  // Remember the difference between the cache entry and the backend only if the epoch lease and the presence lease are
+  // valid, and the epoch is not new. Otherwise a RAGFS writer with another log may have caused the difference.
   const bool has_leases = now_ns < std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
   if (!has_leases || now_ns < epoch_is_new_until_ns_ || differences_.size() == kMaxDifferences) return;
   if (std::ranges::find(differences_, covering, &Difference::covering) != differences_.end()) return;
@@ -318,8 +319,8 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
 void LogFollower::judge_differences(int64_t sent_ns) {
   bool is_unexplained = false;
   std::erase_if(differences_, [&](const Difference& difference) {
-    // If the request was sent before the difference was seen, its reply may lack the intent that explains the
-    // difference. Keep the difference for a later reply.
+    // If the request was sent to the log before the cache entry was found to differ from the backend, its reply may
+    // lack the intent that explains the difference. Keep the difference for a later reply.
     if (difference.seen_ns > sent_ns) return false;
     const auto is_unchanged = [&](ObjectId object) { return view_.check(object, difference.stamp) == Validity::valid; };
     is_unexplained = is_unexplained || std::ranges::all_of(difference.covering, is_unchanged);
@@ -358,7 +359,8 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
   }
   if (!append_mark(session, std::move(objects), true, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
-  // apply() has already counted a rise for an outside change, when it saw the mark.
+  // Count this rise of the floor, unless its cause is an outside change. apply() has already counted that kind when it
+  // saw the mark.
   if (floor_cause_ != FloorCause::outside_change) count_floor_rise(floor_cause_);
   floors_raised_ = std::max(floors_raised_, required);
   publish();
@@ -368,8 +370,9 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
 void LogFollower::require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
   if (!options_.caches || objects.empty()) return;
   const std::shared_ptr<LogSession> used = session();
-  // In these cases, request a new floor instead of appending a mark now. While every hit is revalidated anyway, one
-  // later mark for the floor replaces many single marks, and the caller need not wait for a failing log.
+  // Request a new floor instead of appending a mark if every hit is being revalidated, if there is no log, or if the
+  // objects do not fit into one mark. While every hit is revalidated anyway, one later mark for the floor replaces many
+  // single marks, and the caller need not wait for a failing log.
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
     return require_new_floor(FloorCause::mark_skipped);
   }

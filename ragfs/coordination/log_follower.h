@@ -24,7 +24,8 @@ namespace ragfs {
 struct LogSession {
   explicit LogSession(LogGrant granted);
 
-  // The grant that started the session. Later grants of the same log only update epoch_lease_until_ns.
+  // The log and the permissions with which the session started. Later renewals for the same log only update
+  // epoch_lease_until_ns.
   const LogGrant grant;
   const bool is_ring;
   std::atomic<int64_t> epoch_lease_until_ns;
@@ -55,8 +56,8 @@ class LogFollower {
     if (!was_read_.load(std::memory_order_relaxed)) was_read_.store(true, std::memory_order_relaxed);
     return is_before(current_until_ns_) && is_at_head();
   }
-  // True if the log is a ring, all leases are valid, and the view is only slightly behind the ring's head. One poll
-  // then makes is_current() true, and that poll is short enough to run on an event loop.
+  // True if the log is in shared memory (a ring), all leases are valid, and the view is only slightly behind the ring's
+  // latest position. One poll then makes is_current() true, and that poll is short enough to run on an event loop.
   bool is_just_behind_ring() const noexcept;
   // Whether a reader should poll the ring although the view is current. A ring expires overdue intents only during a
   // request, so readers poll it regularly while an intent is open.
@@ -65,17 +66,18 @@ class LogFollower {
   bool covers(int64_t start_ns) const;
   // Whether the view is recent enough for a read that started at `start_ns`, so that the read needs no poll.
   bool is_synchronized(int64_t start_ns) const;
-  // Whether the mode is `revalidate`. Readers then do not try to renew the leases; only the background thread retries.
+  // Whether this process must revalidate every hit (the mode `revalidate`). Readers then do not try to renew the
+  // leases; only the background thread retries.
   bool is_blocked() const { return blocked_.load(); }
   // Whether is_current() has been called since the last call of this method.
   bool take_was_read() { return was_read_.exchange(false, std::memory_order_relaxed); }
 
   // --- The epoch lease ---
 
-  // Returns the current session, or nullptr before the first grant.
+  // Returns this process's state for the current epoch, or nullptr before the first call of adopt().
   std::shared_ptr<LogSession> session() const;
-  // If `grant` continues the current session, extends that session's epoch lease. Otherwise starts a new session with
-  // an empty view. Returns the session that is now current.
+  // Accepts a new permission to use a log. If `grant` continues the current session, extends that session's epoch
+  // lease. Otherwise starts a new session with an empty view. Returns the session that is now current.
   std::shared_ptr<LogSession> adopt(LogGrant grant);
   void note_source_failure(const Error& error);
   // Returns the current epoch if its log is permanently lost, and otherwise 0.
@@ -85,12 +87,12 @@ class LogFollower {
   bool needs_epoch_record() const;
   // Whether mutations that were announced in the previous epoch may still be running.
   bool is_epoch_new() const;
-  // See Coordinator::may_have_missed_write().
+  // Whether a write whose intent this process has missed may have taken effect during the last `age_ns`.
   bool may_have_missed_write(int64_t age_ns) const;
 
   // --- The log ---
 
-  // Returns a new ID for an entry.
+  // Returns a new ID for a log entry.
   uint64_t next_id();
   // Sends a request to the log of `session`, which must have a log. The request appends `entry` unless it is nullptr.
   // The reply is applied to the view if `session` is still the current session. Waits at most `ring_timeout_ms` for a
@@ -102,7 +104,8 @@ class LogFollower {
   Result<LogReply> poll(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
     return exchange(session, nullptr, ring_timeout_ms, deadline);
   }
-  // These two call the LogView methods of the same names under the mutex.
+  // These two methods find out whether another change of `covering` has overlapped a write. They call the LogView
+  // methods of the same names under the mutex.
   void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_overlap_check(uint64_t intent_id);
   // Calls `visit(id, objects)` for each open intent in the view, and returns true. `visit` must not block. If `session`
@@ -127,21 +130,22 @@ class LogFollower {
   // the floors of all nodes, and not only this node's.
   void require_new_floor(FloorCause cause);
   bool needs_new_floor() const;
-  // See Coordinator::defer_outside_change().
+  // Remembers that the backend differs from a cache entry with `stamp` while the log is unreachable. Once the log
+  // answers, reports an outside change unless a mutation of `covering` explains the difference.
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
   void require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
   void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
-  // Clears the reason that set_unwatched() has set, if its time `until` has passed.
+  // Ends the revalidation of every hit that set_unwatched() has started, if the time `until` of that call has passed.
   void expire_unwatched();
 
   // --- Status ---
 
   CoordinationStatus status() const;
-  // Calls CoordinatorOptions::on_change if the mode or the reason has changed. Two calls of on_change never overlap.
-  // Also calls on_floor_rise for each rise of the floor that has not been reported yet.
+  // Calls CoordinatorOptions::on_change if the `mode` or the `reason` of status() has changed. Two calls of on_change
+  // never overlap. Also calls on_floor_rise for each rise of the floor that has not been reported yet.
   void report_change();
   void abandon_in_child() noexcept;
 
@@ -178,16 +182,17 @@ class LogFollower {
   }
   void start_session(LogGrant grant) RAGFS_REQUIRES(mutex_);
   void apply(const LogReply& reply) RAGFS_REQUIRES(mutex_);
-  // Records the view's open intents as writes with an unknown outcome. Call this before a gap or a new session replaces
-  // them, because this node may then never see how they ended.
+  // Records the view's open intents as writes with an unknown outcome. Call this before missed log entries (a gap) or a
+  // new epoch replace them, because this node may then never see how they ended.
   void abandon_open_intents() RAGFS_REQUIRES(mutex_);
   void request_floor(FloorCause cause) RAGFS_REQUIRES(mutex_);
-  // Decides for each of differences_ whether a mutation in the log explains it, and requests a new floor for all nodes
-  // if one is unexplained. The view must include the reply to a request that was sent at `sent_ns`.
+  // differences_ lists the cache entries that were found to differ from the backend. Decides for each difference
+  // whether a mutation in the log explains it, and requests a new floor for all nodes if one is unexplained. The view
+  // must include the reply to a request that was sent at `sent_ns`.
   void judge_differences(int64_t sent_ns) RAGFS_REQUIRES(mutex_);
   void count_floor_rise(FloorCause cause) RAGFS_REQUIRES(mutex_);
   void report_floor_rises();
-  // Returns whether the mark has taken effect in the current view.
+  // Appends a mark for `objects` to the log. Returns whether the mark has taken effect in the current view.
   bool append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor, int64_t ring_timeout_ms,
                    Deadline deadline);
   void note_log_failure(const LogSession& session, const Error& error);
@@ -212,14 +217,16 @@ class LogFollower {
   std::atomic<bool> status_changed_{false};
   std::atomic<bool> floor_has_risen_{false};
   std::atomic<bool> has_unannounced_writes_{false};
-  std::atomic<Deadline> unwatched_until_{Deadline::never()};  // written under mutex_
+  // When the upgrade period ends, or never() outside that period. Written under mutex_.
+  std::atomic<Deadline> unwatched_until_{Deadline::never()};
   UnknownOutcomes unknown_outcomes_{clock_};
   OutsideChangeHistory outside_changes_{clock_};
   DeferredWait deferred_wait_;
 
   mutable Mutex mutex_;
   std::shared_ptr<LogSession> session_ RAGFS_GUARDED_BY(mutex_);
-  // Recent rings stay mapped, because a thread in is_current() may still hold the address of their head.
+  // The logs in shared memory (rings) that this process has used recently. They stay mapped, because a thread in
+  // is_current() may still hold a pointer into one of them.
   std::deque<std::shared_ptr<InvalidationLog>> recent_rings_ RAGFS_GUARDED_BY(mutex_);
   // The time at which the latest request that the log has answered was sent. The read lease counts from this time.
   int64_t synchronized_at_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
@@ -228,7 +235,7 @@ class LogFollower {
   // hit is served while the two differ. A mark satisfies only the requests that were made before the mark was sent.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // The value of floors_required_ after the last request with the cause `outside_change`.
+  // The number of the last request for a new floor whose cause was an outside change, as counted by floors_required_.
   uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;
   // The cause of the oldest request for a new floor that is not satisfied yet.
   FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;
@@ -239,7 +246,8 @@ class LogFollower {
   int64_t foreign_user_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
-  // Holds the mode and the reason that on_change received last. Its counters, however, are always up to date.
+  // The status that was last passed to CoordinatorOptions::on_change. Only its counters are kept up to date between
+  // those calls.
   CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);
   bool reporting_ RAGFS_GUARDED_BY(mutex_) = false;
 };

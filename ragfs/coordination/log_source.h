@@ -22,54 +22,60 @@ enum class CoordinationMode : uint8_t { host, redis, revalidate };
 class Presence {
  public:
   virtual ~Presence() = default;
-  // Takes the lock `caching` if it is not held yet, and then looks for a foreign process that holds the lock `writing`.
+  // Shows the other processes on this host that this one caches the data, by taking the lock `caching`. Then looks for
+  // a process that uses another log and holds the lock `writing`.
   // Errors: lock_conflict (there is such a process), not_supported (other processes might not see our locks), system
   // errors.
   virtual Result<void> probe_for_writers() = 0;
   enum class ForeignReaders : uint8_t { none, found };
-  // Takes the lock `writing`, and then looks for a foreign process that holds the lock `caching`. Errors: transient
-  // system errors.
+  // Shows the other processes on this host that this one writes the data, by taking the lock `writing`. Then looks for
+  // a process that uses another log and holds the lock `caching`.
+  // Errors: transient system errors.
   virtual Result<ForeignReaders> announce_writer() = 0;
 };
 
 // Permission to use a log for a limited time. All grants of one epoch point to the same `log` and `presence` objects,
 // unless those pointers are nullptr.
 struct LogGrant {
-  // Changes whenever `log` or the epoch in the epoch record changes. Never 0.
+  // Identifies the epoch in stamps. It changes whenever `log` changes, and whenever the backend's epoch record starts a
+  // new epoch. Never 0.
   uint64_t epoch = 0;
   CoordinationMode mode = CoordinationMode::revalidate;
   std::shared_ptr<InvalidationLog> log;  // nullptr in the mode `revalidate`
   std::shared_ptr<Presence> presence;    // nullptr if no other process can reach the tree
-  // False if the epoch record is pending, or names a log that this node cannot use.
+  // False if this process must not write now, because a new epoch is not active yet, or because the epoch record names
+  // a log that this process cannot use.
   bool may_write = true;
-  // The full length of the read lease. The Coordinator shortens it to allow for clock drift.
+  // The full length of the read lease, for which a reader may serve hits after a poll of Redis. The Coordinator
+  // shortens it to allow for clock drift.
   int64_t read_lease_ns = 0;
   // The end of the epoch lease on boot_clock(), already shortened to allow for clock drift. A missing epoch record
   // grants no lease, so the value is then the time just before the read request. It is INT64_MAX for the kinds of
   // backend that never have an epoch record.
   int64_t valid_until_ns = INT64_MAX;
-  std::string reason;                         // For the mode `revalidate`: the cause and the remedy.
-  StartupPhase startup = StartupPhase::none;  // Set if a normal start is the cause of that mode.
-  // Used only if `log` is nullptr. Writers then take their IntentLocks in this log, but readers must not rely on it.
-  // May be nullptr.
+  std::string reason;                         // If there is no log: why every hit is revalidated, and the remedy.
+  StartupPhase startup = StartupPhase::none;  // Set if the log is missing only because of a normal start-up.
+  // A log that serves only for the writers' IntentLocks while `log` is nullptr. Readers must not rely on it. May be
+  // nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
   // True while the nodes are choosing a log. Even an idle node then reads the epoch record twice a second.
   bool renews_soon = false;
   // True if some RAGFS processes are known to write this tree without appending to its log.
   bool has_unannounced_writes = false;
-  // CoordinationStatus::has_foreign_user is true until this time on boot_clock().
+  // Until this time on boot_clock(), the status reports that another user of the backend has chosen a log that this
+  // process does not share (CoordinationStatus::has_foreign_user).
   int64_t foreign_user_until_ns = INT64_MIN;
 };
 
-// Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.
+// Who asks a LogSource for permission to use a log: a reader, the background thread of LeaseRenewer, or a writer.
 enum class LogNeed : uint8_t { read, background, write };
 
 class LogSource {
  public:
   virtual ~LogSource() = default;
-  // Returns a grant. Reads the epoch record, if the backend has one, and may change the record if this node cannot use
-  // the log that it names. `failed` is the epoch whose log has just failed, or 0. With LogNeed::write, the call waits
-  // until it can return a grant with `may_write`.
+  // Returns a grant, which says which log this process may use, and for how long. Reads the epoch record, if the
+  // backend has one, and may change the record if this node cannot use the log that it names. `failed` is the epoch
+  // whose log has just failed, or 0. With LogNeed::write, the call waits until it can return a grant with `may_write`.
   // Errors: timeout, unavailable, and those of the backend.
   virtual Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) = 0;
   // Tells the source that this node is writing. Returns true if the writer must call acquire() even if it has an epoch

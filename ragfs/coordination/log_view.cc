@@ -30,7 +30,8 @@ constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
 constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
 constexpr int kRecordPositionShift = 16;
 constexpr uint64_t kSetOpenFlag = 1;
-// Set if the record was last raised by a mark. Older cache entries then need a revalidation instead of being misses.
+// Set in an object's record if the latest log entry for the object was a mark, and not a commit. Older cache entries of
+// the object then need a revalidation instead of being misses.
 constexpr uint64_t kMarkFlag = uint64_t{1} << 15;
 constexpr uint64_t kRecordTagMask = kMarkFlag - 1;
 constexpr size_t kSubtreeKind = 1;
@@ -39,8 +40,9 @@ size_t object_kind(ObjectId object) { return object & 1; }
 uint64_t record_tag(ObjectId object) { return object >> 49; }
 uint64_t position_in(uint64_t word) { return word >> kRecordPositionShift; }
 
-// Each set is split into four parts, which lie in different quarters of the table. While the sets have few records, the
-// pages of the later quarters are never written, and therefore use no memory.
+// Returns the table index of the `word`-th word in the set of `object`. A set is a group of 16 words that several
+// objects share. Each set is split into four parts, which lie in different quarters of the table. While the sets have
+// few records, the pages of the later quarters are never written, and therefore use no memory.
 size_t word_index(ObjectId object, size_t word) {
   constexpr size_t kPartWords = 4;
   const size_t set = object_kind(object) * kSetsPerKind + object / 2 % kSetsPerKind;
@@ -69,8 +71,8 @@ Stamp LogView::now() const noexcept {
   return is_stable && stamp.position != 0 ? stamp : Stamp{};
 }
 
-// The fast path of a lookup. It uses only the summary and not the table of records, whose words are rarely in the
-// processor's cache.
+// The fast path of a lookup. It uses only one position for all objects of `kind`, and not the table of records, whose
+// words are rarely in the processor's cache.
 bool LogView::is_unchanged_since(size_t kind, Stamp stamp) const noexcept {
   const uint64_t resets = resets_.load(std::memory_order_acquire);
   const uint64_t from = unchanged_from_[kind].load(std::memory_order_acquire);
@@ -85,16 +87,17 @@ uint64_t LogView::find_record(ObjectId object) const noexcept {
     const uint64_t record = records_[word_index(object, word)].load(std::memory_order_acquire);
     if (record == 0 || (record & kRecordTagMask) == record_tag(object)) return record;
   }
-  // The object has no record, so return the header as an upper bound. Read the header only now: an eviction raises the
-  // header before it replaces the record, so the header covers even a record that was evicted during the loop.
+  // The object has no record in its set of the table. Return the set's header, which has the position of the last
+  // evicted record, as an upper bound. Read the header only now: an eviction raises the header before it replaces the
+  // record, so the header covers even a record that was evicted during the loop.
   return records_[header_index(object)].load(std::memory_order_acquire) | kMarkFlag;
 }
 
 Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
   if (is_unchanged_since(object_kind(object), stamp)) return Validity::valid;
   const uint64_t resets = resets_.load(std::memory_order_acquire);
-  // Read the open flag before the record and the floor. The flag is cleared only after one of them has been raised, so
-  // a reader that finds the flag cleared also sees the raised value.
+  // Read the flag for open intents before the object's record and the floor. The flag is cleared only after the record
+  // or the floor has been raised, so a reader that finds the flag cleared also sees the raised value.
   const bool is_open = (records_[header_index(object)].load(std::memory_order_acquire) & kSetOpenFlag) != 0;
   const uint64_t record = find_record(object);
   const uint64_t floor = floor_.load(std::memory_order_acquire);
@@ -184,8 +187,8 @@ void LogView::apply_gap(const LogReply& reply) {
   }
   for (OverlapCheck& overlap : overlap_checks_) overlap.found = true;
   if (!rule_enabled(Rule::kGapLearnsIntents)) return;
-  // Open the new intents before closing the previous ones. The open flags of an intent that is in both groups then stay
-  // set at all times, which concurrent readers rely on.
+  // Add the reply's open intents before removing those that the view had before. If an intent is in both groups, its
+  // objects then never appear free of open intents to a concurrent reader.
   const auto previous = std::exchange(open_intents_, {});
   for (const LogEntry& intent : reply.entries) open_intent(intent);
   for (const auto& [id, objects] : previous) close_objects(objects);

@@ -48,30 +48,32 @@ class LogView {
   bool subtrees_changed_since(Stamp stamp) const noexcept;
   // The position of the last log entry that was applied, or 0 after reset().
   uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
-  // Returns true if two or more log entries after `position` have changed the record of `object`. Objects share slots,
-  // so the result can also be true because of other objects; only false is certain. This method ignores the epoch and
-  // the floor, so the caller must check them afterwards.
+  // Returns true if two or more log entries after `position` have changed `object`. Several objects share one
+  // LastChanges, so the result can also be true because of other objects; only false is certain. This method ignores
+  // the epoch and the floor, so the caller must check them afterwards.
   bool changed_twice_since(ObjectId object, uint64_t position) const noexcept {
     return last_changes_[object / 2 % kLastChanges].previous.load(std::memory_order_acquire) > position;
   }
-  // The position of the last gap in the view, or of the last mark that another node has appended, whichever is later.
-  // Another node may have to revalidate the cache entries with a lower stamp, even if check() accepts them in this
-  // node.
+  // The position at which the view last skipped log entries (a gap), or that of the last mark that another node has
+  // appended, whichever is later. Another node may have to revalidate the cache entries with a lower stamp, even if
+  // check() accepts them in this node.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
   // True if the view has applied every log entry after `stamp`, and none of them has changed the record of `object`.
   // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
   // entry.
   bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
-  // The history includes all log entries up to the position of now().
+  // Returns the recent log entries that tell which children of a listing have changed. The history includes all log
+  // entries up to the position of now().
   const ListingHistory& listing_history() const noexcept { return listing_history_; }
   bool has_open_intents() const { return !open_intents_.empty(); }
-  const std::unordered_map<uint64_t, std::vector<ObjectId>>& open_intents() const { return open_intents_; }  // by ID
+  // Returns the objects of each open intent, by the intent's ID.
+  const std::unordered_map<uint64_t, std::vector<ObjectId>>& open_intents() const { return open_intents_; }
 
   // Forgets everything. check() accepts no stamp until the next apply().
   void reset(uint64_t epoch);
-  // Applies a reply of the log. Skips the entries that are already applied, and the whole reply if its head is not
-  // newer than the view. If the reply is a gap, the floor is raised first, and the open intents are replaced
-  // afterwards. A mark of another node affects check() only if it reports an outside change.
+  // Applies a reply of the log. Skips the entries that are already applied, and the whole reply if its latest position
+  // is not newer than the view. If the reply reports missed entries (a gap), the floor is raised first, and the open
+  // intents are replaced afterwards. A mark of another node affects check() only if it reports an outside change.
   void apply(const LogReply& reply);
   // Declares that this node is about to append the mark `id`. Call forget_mark() after the append. When apply() finds
   // the mark, the older cache entries of the mark's objects need revalidation; with `raises_floor`, all older entries
@@ -104,7 +106,7 @@ class LogView {
   static constexpr size_t kLastChanges = 4'096;
   struct OverlapCheck {
     uint64_t intent_id;
-    std::vector<ObjectId> covering;  // sorted
+    std::vector<ObjectId> covering;  // The objects whose change would overlap the write, sorted.
     bool found;
   };
 
@@ -112,8 +114,8 @@ class LogView {
   void apply_entry(const LogEntry& entry);
   void apply_mark(const LogEntry& mark);
   void apply_gap(const LogReply& reply);
-  // Returns the object's record, or 0 if the object has not changed. If the record may have been evicted, returns a
-  // record whose position is an upper bound for the evicted one.
+  // Returns the object's record, which has the log position of its last change, or 0 if the object has not changed. If
+  // the record may have been evicted, returns a record whose position is an upper bound for the evicted one.
   uint64_t find_record(ObjectId object) const noexcept;
   // Returns the word of the table in which to store the object's record. Evicts another record if there is no room.
   std::atomic<uint64_t>& claim_record(ObjectId object);
@@ -130,21 +132,23 @@ class LogView {
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
-  // For each kind of object, the lowest stamp position that is valid for all objects of that kind.
+  // For each of the two kinds of object (files and listings; subtrees), the lowest stamp position that is valid for all
+  // objects of that kind.
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};
 
   std::atomic<uint64_t> last_gap_{kNoPosition};
   std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
   ListingHistory listing_history_;
-  // By intent ID. The view has no timer for these intents; it waits for the log to expire them.
+  // The objects of each open intent, by the intent's ID. The view has no timer for these intents; it waits for the log
+  // to expire them.
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;
-  // For each set of records, the number of its objects in open intents. The key is the index of the set's header in
-  // records_.
+  // Counts how often open intents name an object of each set, which is a group of words in records_ that several
+  // objects share. The key is the index of the set's first word.
   std::unordered_map<size_t, uint32_t> open_counts_;
-  // The marks of expect_mark(), by ID. The value says whether the mark raises the floor.
+  // The marks that this process is appending (expect_mark()), by ID. The value says whether the mark raises the floor.
   std::unordered_map<uint64_t, bool> own_marks_;
-  std::vector<OverlapCheck> overlap_checks_;  // One for each running write.
+  std::vector<OverlapCheck> overlap_checks_;  // One for each running write that wants to cache its content.
 };
 
 }  // namespace ragfs

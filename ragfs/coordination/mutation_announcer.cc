@@ -13,13 +13,14 @@
 namespace ragfs {
 namespace {
 
-// A writer waits this long for the lock of a ring. It then assumes that the holder is stopped, and replaces the ring.
+// A writer waits this long for the mutex of the log in shared memory (the ring). It then assumes that the holder is
+// stopped, and replaces the ring.
 constexpr int64_t kWriteRingTimeoutMs = 1'000;
 constexpr int64_t kBeginTimeoutMs = 30'000;
 constexpr int64_t kWriteRetryMs = 100;
 constexpr size_t kMaxSeenIntents = 16'384;
 
-// Returns false if `deadline` or an interrupt comes before `until`.
+// Sleeps until `until`. Returns false if `deadline` or an interrupt comes first.
 bool sleep_before_deadline(Deadline until, Deadline deadline) {
   while (!until.expired()) {
     if (caller_gave_up(deadline)) return false;
@@ -28,14 +29,16 @@ bool sleep_before_deadline(Deadline until, Deadline deadline) {
   return true;
 }
 
-// Takes the presence lock `writing`. If a process on this host caches the tree with another log, waits until that
-// process's presence lease has ended, because it would not see our intent.
+// Shows the other processes on this host that this one writes, by taking the presence lock `writing`. If a process on
+// this host caches the tree with another log, waits until that process has stopped serving hits, because it would not
+// see our intent.
 Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
   if (session.grant.presence == nullptr || session.writable_at_ns == 0) return {};
   if (session.writable_at_ns < 0) {
     RAGFS_ASSIGN_OR_RETURN(const Presence::ForeignReaders readers, session.grant.presence->announce_writer());
     const bool waits = readers == Presence::ForeignReaders::found && rule_enabled(Rule::kForeignWriterWaits);
-    // Several threads may probe at the same time. Each of their results is valid, so keep the first result.
+    // Several threads may look for readers with another log at the same time. Each of their results is valid, so keep
+    // the first result.
     int64_t unset = -1;
     session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
   }
@@ -76,7 +79,7 @@ void MutationAnnouncer::add_objects(std::vector<ObjectId>& objects, std::span<co
 int64_t MutationAnnouncer::ms_since_first_seen(uint64_t intent_id) {
   const int64_t now_ns = boot_clock().monotonic_ns();
   const MutexLock lock(mutex_);
-  // Forgetting the times is safe: it can only make a mutation wait longer for another intent.
+  // It is safe to forget when the intents were first seen: it can only make a mutation wait longer for another intent.
   if (first_seen_ns_.size() == kMaxSeenIntents) first_seen_ns_.clear();
   return (now_ns - first_seen_ns_.try_emplace(intent_id, now_ns).first->second) / kNsPerMs;
 }
@@ -157,7 +160,8 @@ void MutationAnnouncer::add_discovered(IntentState& intent, std::span<const Obje
   for (const ObjectId object : discovered) {
     if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;
     intent.entry.objects.push_back(object);
-    // Readers did not learn of this object from the intent, so the wait for the read lease must count from the commit.
+    // The intent did not name this object, so readers learn of it only from the commit. The writer's wait for the
+    // readers' leases must therefore start at the commit.
     intent.seen_by_all = Deadline::never();
     limit_objects(intent.entry.objects);
   }
@@ -179,7 +183,8 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::commit_in_current_epoch(I
     RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<LogSession> current,
                            log_failed ? recover_session(*session, deadline) : confirm_session(deadline));
     if (current != session) {
-      // The readers of the new session do not see a commit in the previous session's log, so commit again.
+      // The process has changed to another log meanwhile. Readers of that log do not see a commit in the previous log,
+      // so commit again.
       session = std::move(current);
       continue;
     }
@@ -207,8 +212,9 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   const bool was_open = is_same_epoch && reply.intent_was_open;
   const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
-  // If the intent named all objects and stayed open, readers that saw it have been bypassing the cache, so the wait
-  // counts from the intent. Otherwise readers must see the commit itself, so the wait starts again now.
+  // The writer must wait for one read lease, until all readers know of the change. If the intent named all objects and
+  // stayed open, readers that saw it have been bypassing the cache, so the wait counts from the intent. Otherwise
+  // readers must see the commit itself, so the wait starts again now.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
   return Appended{{{session.grant.epoch, reply.head}, may_store && may_land_for_ms <= 0},
                   waits_again ? after_read_lease(session) : intent.seen_by_all};

@@ -18,20 +18,22 @@ namespace ragfs {
 
 struct Coordinator::Intent::State {
   ~State() { end_overlap_check(); }
-  // Ends the overlap check (see LogView). Returns true if the intent had such a check, and no other change has
-  // overlapped the write.
+  // Ends the search for other changes that overlap this write (LogView::begin_overlap_check()). Returns true if such a
+  // search was running and has found no change.
   bool end_overlap_check();
 
-  std::shared_ptr<LogSession> session;  // The session in which the intent was appended.
+  std::shared_ptr<LogSession> session;  // The epoch and the log in which the intent was appended.
   LogEntry entry;
-  std::vector<ObjectId> covering;  // see Coordinator::begin()
-  bool is_lock = false;            // True if it has an IntentLock, which uses `reply` and `sent_ns`.
-  LogReply reply;                  // The log's reply to the intent, or to a later poll.
-  int64_t sent_ns = 0;             // When the intent was sent, on boot_clock().
-  // One read lease after the reply to the intent. From then on, no reader can serve a hit without having seen the
-  // intent.
+  // The files whose new content the writer wants to cache, and the subtrees at and above them.
+  std::vector<ObjectId> covering;
+  bool is_lock = false;  // True if an IntentLock uses this intent. The lock needs `reply` and `sent_ns`.
+  LogReply reply;        // The log's reply to the intent, or to a later poll.
+  int64_t sent_ns = 0;   // When the intent was sent, on boot_clock().
+  // The time from which no reader can serve a hit without having seen the intent. It is one read lease after the log's
+  // reply to the intent.
   Deadline seen_by_all;
-  // The follower that runs the overlap check, or nullptr if the written content will not be cached.
+  // The follower that looks for other changes that overlap this write, or nullptr if the written content will not be
+  // cached.
   LogFollower* overlap_checker = nullptr;
 };
 
@@ -42,7 +44,8 @@ class MutationAnnouncer {
   // The arguments must outlive the announcer.
   MutationAnnouncer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
 
-  // See Coordinator::begin() and Coordinator::commit().
+  // begin() appends a mutation's intent. commit() appends its commit, and waits until no process can serve an older
+  // cache entry. The Coordinator methods of the same names describe the arguments.
   Result<std::unique_ptr<IntentState>> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,
                                              Deadline deadline);
   Result<Coordinator::Committed> commit(IntentState& intent, std::span<const ObjectId> discovered,
@@ -53,13 +56,13 @@ class MutationAnnouncer {
   // --- For IntentLock ---
 
   LogFollower& follower() const { return follower_; }
-  // Both methods append the intent with a new ID. announce() first moves the intent to the current session, while
-  // append_intent() uses the session that the intent already has.
+  // Both methods append the intent with a new ID. announce() first moves the intent to the current epoch's log, while
+  // append_intent() uses the log that the intent already uses.
   // Errors: as begin().
   Result<void> announce(IntentState& intent, Deadline deadline);
   Result<void> append_intent(IntentState& intent, Deadline deadline);
-  // Returns a session that permits writes and has an epoch lease now. Unlike EpochTracker::session_for_write(), it
-  // retries errors until the deadline.
+  // Returns the state of the current epoch (the session), once it permits writes and has an epoch lease now. Unlike
+  // EpochTracker::session_for_write(), it retries errors until the deadline.
   Result<std::shared_ptr<LogSession>> confirm_session(Deadline deadline) { return wait_for_session(nullptr, deadline); }
   // Appends `added`, which must be short, to `objects`. If the result would exceed kMaxLogObjects, the previous
   // contents of `objects` are first replaced by the object for the whole tree.
@@ -94,7 +97,8 @@ class MutationAnnouncer {
   LogFollower& follower_;
   EpochTracker& epochs_;
   Mutex mutex_;
-  std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);  // By intent ID. The size is limited.
+  // When this process first saw each intent, by the intent's ID. The size is limited.
+  std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

@@ -28,8 +28,9 @@ void Ring::append(const LogEntry& entry) {
 bool Ring::expire(size_t index) {
   const std::optional<LogEntry> expiry = read_slot(index, LogEntryKind::expiry);
   if (!expiry) return false;
-  // Make the slot overdue before publishing the expiry. If this process is killed before it frees the slot, the next
-  // process then expires the slot too, and does not consider the intent open.
+  // Set the intent's expiry time to the past before appending the expiry entry to the log. If this process is killed
+  // before it frees the intent's slot, the next process then expires the slot too, and does not consider the intent
+  // open.
   slots[index].expires_ns.store(INT64_MIN);
   append(*expiry);
   slots[index].id.store(0);

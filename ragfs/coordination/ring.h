@@ -26,9 +26,9 @@ struct Ring {
   static constexpr uint64_t kWords = 131'072;
   // An entry starts with two words: `kind | count << 32`, where `count` is the number of objects, and the entry's ID.
   static constexpr uint64_t kEntryHeaderWords = 2;
-  // A node that is more than this many words behind the head gets a gap instead of the entries. The limit is kWords
-  // minus the size of the largest entry, because a killed process may have written such an entry over the oldest words
-  // without moving the head.
+  // A process that is more than this many words behind the log's latest position (the head) is told that it has missed
+  // entries (a gap). The limit is kWords minus the size of the largest entry, because a killed process may have written
+  // such an entry over the oldest words without moving the head.
   static constexpr uint64_t kMaxLagWords = kWords - kEntryHeaderWords - kMaxLogObjects;
   // `head` is set to this value when the ring is found to be corrupt. No view has this position, so every node sees
   // that it is not at the head, and stops serving hits.
@@ -45,9 +45,10 @@ struct Ring {
   // Errors: not_found (the ring is corrupt), invalid_argument.
   Result<LogReply> exchange(uint64_t after, const LogEntry* entry, int64_t now_ns);
 
-  std::array<uint64_t, 2> id;    // random
+  std::array<uint64_t, 2> id;    // A random ID of this ring.
   std::array<uint64_t, 2> file;  // The device and inode of the file whose lock protects this ring.
-  // 1 plus the number of words appended so far. It has a cache line to itself.
+  // The log's latest position, which is 1 plus the number of words appended so far. It has a processor cache line to
+  // itself.
   alignas(64) std::atomic<uint64_t> head;
   alignas(64) std::atomic<uint64_t> in_use;  // All slots from this index on are free.
   std::array<Slot, kSlots> slots;

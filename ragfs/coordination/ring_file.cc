@@ -20,7 +20,7 @@ constexpr off_t kRingUserByte = 1;
 constexpr std::string_view kRingSuffix = "-v1";
 constexpr int kMaxRingOpenAttempts = 8;
 
-// The contents of the file.
+// The contents of a ring's file, which tell other processes where to find the shared memory segment with the log.
 struct RingLocator {
   int64_t segment = -1;
   // The ring's random ID. It shows whether `segment` is still that ring, because the kernel reuses segment numbers.
@@ -42,7 +42,8 @@ bool path_names_file(const std::string& path, const struct stat& file) {
   return ::lstat(path.c_str(), &named) == 0 && named.st_dev == file.st_dev && named.st_ino == file.st_ino;
 }
 
-// Removes the file if no process holds a lock on its two lock bytes. In that case, `fd` holds both locks afterwards.
+// Removes the ring's file at `path` if no process holds or uses the ring, as shown by the locks on the file's first two
+// bytes. In that case, `fd` holds both locks afterwards.
 void remove_ring_if_unused(const std::string& path, int fd) {
   struct stat status = {};
   if (set_byte_lock(fd, F_WRLCK, kRingLockByte, 2) == 0 && ::fstat(fd, &status) == 0 && path_names_file(path, status)) {
@@ -50,7 +51,7 @@ void remove_ring_if_unused(const std::string& path, int fd) {
   }
 }
 
-// Removes the files that killed processes have left.
+// Removes the rings' files in `directory` that no process uses. Killed processes leave such files behind.
 void remove_unused_rings(const std::string& directory) {
   DIR* const stream = ::opendir(directory.c_str());
   if (stream == nullptr) return;
@@ -108,8 +109,8 @@ Result<std::unique_ptr<RingFile>> RingFile::open(const std::string& directory, u
   for (int attempt = 0; attempt < kMaxRingOpenAttempts; ++attempt) {
     std::unique_ptr<RingFile> file(new RingFile(path));
     const Result<Join> joined = file->join();
-    // Clean up after creating a ring. Also clean up after an error, because unused files may have filled the file
-    // system.
+    // Remove the unused files of other rings after creating a ring. Also do so after an error, because unused files may
+    // have filled the file system.
     if (file->created_ || !joined) remove_unused_rings(directory);
     if (!joined && (attempt > 0 || joined.error().sys_errno != ENOSPC)) return std::unexpected(joined.error());
     if (joined == Join::joined) return file;
@@ -131,8 +132,8 @@ Result<RingFile::Join> RingFile::join() {
   if (is_unlinked()) return Join::file_removed;
   if (!*locked || !attach()) {
     // The existing ring is unusable, or its lock is stuck. If other processes still use the file, they still have that
-    // ring mapped, so do not put a new ring into the same file. Remove the file instead. They notice the removal, and
-    // open the new file.
+    // ring mapped, so do not put a new ring into the same file. Remove the file instead. Those processes notice the
+    // removal, and open the new file.
     if (!*locked || set_byte_lock(fd_.get(), F_WRLCK, kRingUserByte) != 0) {
       ::unlink(path_.c_str());
       return Join::file_removed;

@@ -18,7 +18,7 @@
 namespace ragfs {
 
 enum class Rule : uint8_t {
-  // Writers
+  // The rules for writers.
   kCommitWait,
   kWaitAgain,
   kWriterChecksEpoch,
@@ -26,7 +26,7 @@ enum class Rule : uint8_t {
   kWriteThroughAlone,
   kWriteThroughSameEpoch,
   kWriteThroughNoMark,
-  // Readers
+  // The rules for readers.
   kReadLease,
   kLeaseFromSend,
   kBypassOpenIntent,
@@ -37,20 +37,20 @@ enum class Rule : uint8_t {
   kJoinChecksRecords,
   kNoHitWithoutLog,
   kNoJoinWithoutLog,
-  // The log
+  // The rules for the invalidation log.
   kExpiryInLog,
   kExpiryInvalidates,
   kGapRaisesFloor,
   kGapLearnsIntents,
   kLogId,
   kLogIncarnation,
-  // The epoch record
+  // The rules for the epoch record, which names the current log.
   kEpochWait,
   kReaderChecksEpoch,
   kActiveEpochOnly,
   kEntryEpoch,
   kNoLeaseWithoutRecord,
-  // Presence locks and outside changes
+  // The rules for detecting processes with another log (presence locks), and for outside changes.
   kLockBeforeProbe,
   kForeignWriterWaits,
   kLapseRaisesFloor,

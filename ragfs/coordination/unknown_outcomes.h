@@ -19,7 +19,8 @@ namespace ragfs {
 enum class LateEffect : uint8_t {
   any,
   // Only the written paths and the listings that show them. This omits the listings further up, in which the write can
-  // only make an implicit directory appear or disappear.
+  // only make a directory appear or disappear (in an object store, a directory exists only while it has a key below
+  // it).
   direct,
 };
 
@@ -36,7 +37,8 @@ class UnknownOutcomes {
   bool may_have_changed(ObjectId object, int64_t age_ns, LateEffect effect = LateEffect::any) const;
 
  private:
-  // Each field is the latest time at which a recorded write can still take effect, or 0 if there is no such write.
+  // For one object and each LateEffect, the latest time at which a write with an unknown outcome can still take effect,
+  // or 0 if there is no such write.
   struct Record {
     int64_t any_until_ns = 0;
     int64_t direct_until_ns = 0;
@@ -47,7 +49,8 @@ class UnknownOutcomes {
   };
 
   const Clock& clock_;
-  // The latest time in any record. It lets may_have_changed() return without the mutex if no write is recent enough.
+  // The latest time at which any recorded write can still take effect. It lets may_have_changed() return without the
+  // mutex if no write is recent enough.
   std::atomic<int64_t> latest_until_ns_{0};
   mutable Mutex mutex_;
   Generation current_ RAGFS_GUARDED_BY(mutex_);

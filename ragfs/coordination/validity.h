@@ -12,8 +12,8 @@ namespace ragfs {
 enum class Validity : uint8_t {
   valid,
   // These two values result from the content's age.
-  revalidate_after_serving,   // Exclusive mounts only: a read may use it, but must queue a revalidation.
-  revalidate_before_serving,  // A read may use it only after the backend has confirmed its version.
+  revalidate_after_serving,   // Exclusive mounts only: a read may use the content, but must queue a revalidation.
+  revalidate_before_serving,  // A read may use the content only after the backend has confirmed its version.
   // These three values result from the invalidation log.
   unconfirmed,  // The node may have missed a change. A file needs revalidation, and a listing is read again.
   changed,      // A mutation has changed the content, so the read is a miss.

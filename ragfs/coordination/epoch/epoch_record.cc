@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, 3> kLogKindNames = {"none", "host", "redis"};
-constexpr uint32_t kChallengedBit = 256;  // Added to the field FAILURES if the record is challenged.
+constexpr uint32_t kChallengedBit = 256;  // Added to the record's field FAILURES if EpochRecord::challenged is set.
 
 std::string_view take_record_field(std::string_view& rest) {
   const std::string_view field = rest.substr(0, rest.find(' '));
@@ -21,7 +21,7 @@ std::string_view take_record_field(std::string_view& rest) {
   return field;
 }
 
-// Returns 0 for an invalid number.
+// Removes the next field from `rest`, and returns it as a number. Returns 0 if the field is not a valid number.
 template <typename Number>
 Number take_record_number(std::string_view& rest, int base) {
   const std::string_view field = take_record_field(rest);

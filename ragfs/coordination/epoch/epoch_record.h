@@ -25,14 +25,16 @@ inline constexpr uint32_t kMaxReadLeaseMs = 60'000;
 enum class LogKind : uint8_t { none, host, redis };
 
 struct EpochRecord {
-  uint64_t epoch = 0;    // random
+  uint64_t epoch = 0;    // A random number that identifies the epoch.
   bool pending = false;  // True while leases of the previous epoch may still be running.
   uint64_t tree_hash = 0;
   LogKind log = LogKind::none;
-  // The Redis log's ID, the host_id() of a ring's host, or "-". It must be printable and have no spaces.
+  // Identifies the log. For a Redis log, it is the log's ID; for a log in shared memory, the host_id() of its host; and
+  // otherwise "-", or the ID of the log that a writer proposes. It must be printable and have no spaces.
   std::string log_id = "-";
-  uint32_t read_lease_ms = 0;  // For a Redis log. At most kMaxReadLeaseMs.
-  uint32_t failures = 0;       // How many logs were abandoned in quick succession. Below 256.
+  // How long a reader may serve hits after a poll of the Redis log. At most kMaxReadLeaseMs.
+  uint32_t read_lease_ms = 0;
+  uint32_t failures = 0;  // How many logs were abandoned in quick succession. Below 256.
   uint32_t changed_at_unix_s = 0;
   bool challenged = false;  // Set by a node that cannot use the log, to ask whether any node still uses it.
 

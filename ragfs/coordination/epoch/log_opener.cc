@@ -15,8 +15,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
-// How long the cause of the last failure is remembered for the status message. While the nodes keep alternating between
-// no log and a new attempt, that cause probably still applies.
+// How long a process remembers why it could not use a log, for its status message. While the processes keep alternating
+// between having no log and trying a new log, that cause probably still applies.
 constexpr int64_t kKeepCauseNs = 600 * kNsPerSec;
 
 // Tests the log by appending an empty mark. A poll would not be enough, because a Redis server that is out of memory,
@@ -120,7 +120,7 @@ Result<void> LogOpener::test_redis(Deadline deadline) {
   // Open the log even if it is already open. Opening sends a poll, which is repeated on a new connection if the server
   // has closed the pooled connection. An append must not be repeated, so it would fail in that case.
   RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<InvalidationLog> log, options_.open_redis(redis_.id, deadline));
-  // Keep the first object, because all grants of an epoch must point to the same log object.
+  // Keep the log object that was opened first, because every LogGrant of an epoch must point to the same object.
   if (redis_.log == nullptr) redis_.log = std::move(log);
   return test_append(*redis_.log, deadline);
 }
@@ -140,8 +140,8 @@ std::shared_ptr<InvalidationLog> LogOpener::open_lock_log(Deadline deadline) {
       uses_ring ? ragfs::open_ring(options_.tree.ring_directory, options_.tree.tree_hash, false, *options_.clock)
                 : options_.open_redis("", deadline);
   if (!log) lock_log_retry_at_ns_ = options_.clock->monotonic_ns() + kReopenRedisNs;
-  // Keep the existing object if the log's ID is unchanged, because LogFollower starts a new session whenever a grant
-  // points to another object.
+  // Keep the existing object if the log's ID is unchanged, because LogFollower starts again with an empty view whenever
+  // a LogGrant points to another log object.
   if (!log || lock_log_ == nullptr || (*log)->id() != lock_log_->id()) lock_log_ = log.value_or(nullptr);
   return lock_log_;
 }
@@ -171,7 +171,8 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
 bool LogOpener::is_foreign(const EpochRecord& record) const {
   if (record.tree_hash != options_.tree.tree_hash) return true;
   if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
-  // If this node has a Redis, any remaining ID may be that of a log in the same Redis, so it is not certainly foreign.
+  // The record's log ID is not this host's. If the record does not say that the ID is another host's, and this process
+  // has a Redis, the ID may name a log in that same Redis. Do not report the log as foreign in that case.
   return record.log == LogKind::host || !options_.open_redis;
 }
 

@@ -18,28 +18,30 @@ class LogOpener {
   // `options` must outlive the opener.
   explicit LogOpener(const RecordLogOptions& options);
 
-  // Makes StoredEpoch::incarnation a part of the epoch number in later grants, so that the cache entries of another
-  // copy of the database are revalidated. The incarnation does not affect which log is granted.
+  // Makes StoredEpoch::incarnation a part of the epoch number in each later LogGrant, so that the cache entries of
+  // another copy of the database are revalidated. The incarnation does not affect which log is granted.
   void set_incarnation(uint64_t incarnation) { incarnation_ = incarnation; }
 
-  // Returns a grant for the log that `record` names. The record must be active, and the caller fills in the grant's
-  // epoch lease. If this node cannot use the log, the grant's `may_write` is false. LogSource::acquire() describes
-  // `failed`.
+  // Opens the log that `record` names, and returns the permission to use it (a grant). The record must not be pending,
+  // and the caller fills in the time at which the grant ends. If this node cannot use the log, the grant's `may_write`
+  // is false. `failed` is the epoch whose log has just failed, or 0.
   // Errors: timeout (at `deadline`, or after an interrupt), and the errors of the host's LogSource.
   Result<LogGrant> open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
-  // Like open(), for this host's ring.
+  // Like open(), but always opens this host's log in shared memory (the ring).
   Result<LogGrant> open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline);
-  // Returns a grant without a log, for the mode `revalidate`. The opener stops using the ring if it was using it.
+  // Returns a LogGrant that has no log, so that the process revalidates every hit. If the opener was using this host's
+  // log in shared memory, it stops doing so.
   LogGrant without_log(uint64_t record_epoch, bool may_write, std::string reason);
-  // Returns the log for LogGrant::lock_log. That is the host's ring if `single_host` is set or no Redis is configured,
-  // and otherwise the log in the configured Redis. Returns nullptr while that log does not work.
+  // Returns the log in which writers take their IntentLocks while there is no invalidation log (LogGrant::lock_log).
+  // That is the host's log in shared memory if `single_host` is set or no Redis is configured, and otherwise the log in
+  // the configured Redis. Returns nullptr while that log does not work.
   std::shared_ptr<InvalidationLog> open_lock_log(Deadline deadline);
 
   // Makes `record` name this node's own log, which is the log in the configured Redis, or the host's ring if no Redis
   // is configured. Returns false, and leaves `record` unchanged, if the Redis log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
-  // True if the log that `record` names or claims certainly belongs to another host, or to a process with other
-  // settings.
+  // True if the log that `record` names, or proposes for the next epoch, certainly belongs to another host, or to a
+  // process with other settings.
   bool is_foreign(const EpochRecord& record) const;
   // The next two methods send no request. They rely on what the last open() of `record` has found.
   //
@@ -63,22 +65,26 @@ class LogOpener {
   // provider.
   uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) const;
   Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
-  // Returns a grant for a record whose log this node cannot use, and remembers `cause`.
+  // Returns a LogGrant that has no log and forbids writes, because this process cannot use the log that `record` names.
+  // Remembers `cause` for later status messages.
   LogGrant unusable(const EpochRecord& record, std::string cause);
   // Explains to the operator why the epoch record names no log. The record does not store a cause, so the text gives
   // the last cause that this node has seen.
   std::string describe_missing_log() const;
   // Opens redis_.log if necessary, and tests that it accepts an entry.
   Result<void> test_redis(Deadline deadline);
-  // Stops using the ring, and returns presence locks with the tag 0, which stands for "no ring" (see make_presence()).
+  // Stops using the log in shared memory (the ring). Returns the presence locks, which make this process visible to the
+  // others on its host. Their tag is 0, which tells those processes that this one uses no ring.
   std::shared_ptr<Presence> untagged_presence();
 
   const RecordLogOptions& options_;
   const std::string host_id_;
   uint64_t incarnation_ = 0;
-  std::unique_ptr<LogSource> ring_source_;  // nullptr unless the last grant was for the ring
-  uint64_t ring_epoch_ = 0;                 // The epoch in the last grant of ring_source_.
-  std::shared_ptr<Presence> presence_;      // The presence locks for the grants without a ring.
+  // Provides this host's log in shared memory. It is nullptr while that log is not in use.
+  std::unique_ptr<LogSource> ring_source_;
+  uint64_t ring_epoch_ = 0;  // The epoch that ring_source_ returned last.
+  // Makes this process visible to the others on its host while it uses Redis or no log.
+  std::shared_ptr<Presence> presence_;
   NamedRedisLog redis_;
   std::shared_ptr<InvalidationLog> lock_log_;
   int64_t lock_log_retry_at_ns_ = 0;

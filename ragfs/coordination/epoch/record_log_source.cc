@@ -36,7 +36,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kEpochLeaseNs = kLeaseMs * kNsPerMs;
-constexpr int64_t kHeldEpochLeaseNs = kEpochLeaseNs - kEpochLeaseNs / 100;  // 1 % shorter, for clock drift.
+// A process relies on its epoch lease for 1 % less than the full time, to allow for clock drift.
+constexpr int64_t kHeldEpochLeaseNs = kEpochLeaseNs - kEpochLeaseNs / 100;
 constexpr int64_t kMaxAcquireMs = 60'000;
 // A background read of the record is repeated if it has no answer after this time. The renewal starts one second before
 // the lease ends, so the second attempt can still succeed in time.
@@ -45,24 +46,29 @@ constexpr int kMaxSwapsPerAcquire = 16;
 constexpr int64_t kPendingPollNs = 250 * kNsPerMs;
 
 constexpr uint32_t kMaxFailures = 6;
-// Once a log has lasted this many seconds, the record's count of failures is treated as 0.
+// Once a log has lasted this many seconds, the epoch record's count of abandoned logs (EpochRecord::failures) is
+// treated as 0.
 constexpr int64_t kStableLogS = 600;
-// For this long after a write, a node counts as a writer. For this long after a challenge, it expects further
-// challenges, and reads the record more often.
+// For this long after a write, a process counts as a writer. Also, for this long after it has seen a challenge (a flag
+// in the epoch record that asks whether the log is still used), it expects further challenges, and reads the record
+// more often.
 constexpr int64_t kRecentNs = 300 * kNsPerSec;
 
-// How long other nodes have to object to a challenge or a claim. They read the record twice a second. Each of these
-// waits plus the pending state of the new epoch takes less than 10 s.
+// How long other processes have to object before a process starts a new epoch with its own log. That process has first
+// written one of two things to the epoch record: a challenge, which asks whether the present log is still used, or a
+// claim, which proposes a log. The others read the record twice a second. Each wait plus the activation of the new
+// epoch takes less than 10 s.
 constexpr int64_t kChallengeWaitNs = 3'750 * kNsPerMs;
 constexpr int64_t kClaimWaitNs = 4'750 * kNsPerMs;
-// The wait is shorter if this node's Redis was down, because that outage, and not a disagreement, is probably why the
-// record names no log.
+// How long a process waits for objections to its proposed log (its claim) if its Redis was down. This wait is shorter,
+// because the outage, and not a disagreement, is probably why the epoch record names no log.
 constexpr int64_t kRepairedClaimWaitNs = 2'250 * kNsPerMs;
-// The wait for another node's claim is the longest, so that the node that has made the claim acts first.
+// How long a process waits before it starts a new epoch if the epoch record has another process's proposal of a log (a
+// claim). This wait is the longest, so that the process that has made the proposal acts first.
 constexpr int64_t kForeignClaimWaitNs = 5'750 * kNsPerMs;
 
-// The pauses between two attempts to change the record. They do not apply to a writer that cannot continue without the
-// change.
+// The pauses between two attempts to change the epoch record. They do not apply to a writer that cannot continue
+// without the change.
 constexpr int64_t kRetrySwapNs = 1 * kNsPerSec;
 constexpr int64_t kRetryRefusedSwapNs = 60 * kNsPerSec;
 constexpr int64_t kRetryOwnLogNs = 750 * kNsPerMs;
@@ -123,16 +129,17 @@ class RecordLogSource final : public LogSource {
 
   bool note_write() override {
     written_at_ns_.store(now_ns(), std::memory_order_relaxed);
-    // A short-lived command must call acquire() for its first write. It has not changed the record while it only read,
-    // so it may still have to create the record.
+    // A short-lived command must call acquire() for its first write. Such a command never changes the epoch record
+    // while it only reads, so it may still have to create the record.
     return options_.is_short_lived && !has_granted_write_;
   }
 
  private:
   // The result of the last read of the epoch record.
   struct Observation {
-    EpochVersion version;               // If the read was denied, the record counts as missing.
-    std::optional<EpochRecord> record;  // Also nullopt if the record is damaged or has another format version.
+    // The epoch record's version. If the backend denied the read, this says that the record is missing.
+    EpochVersion version;
+    std::optional<EpochRecord> record;  // nullopt if the record is missing, is damaged or has another format version.
     std::optional<Error> denial;        // Set if the backend has denied the read.
     int64_t sent_ns = 0;
     int64_t first_seen_ns = 0;  // When a read first returned this version.
@@ -143,8 +150,8 @@ class RecordLogSource final : public LogSource {
   bool is_writer() const { return now_ns() < written_at_ns_.load(std::memory_order_relaxed) + kRecentNs; }
   bool has_written() const { return written_at_ns_.load(std::memory_order_relaxed) != kLongAgoNs; }
   bool is_unchanged_for(int64_t ns) const { return now_ns() >= seen_.first_seen_ns + ns; }
-  // True while the nodes may be choosing a log. This node must then read the record often, so that it can answer a
-  // challenge or a claim, or activate a pending record.
+  // True while the processes may be choosing a log. This process must then read the epoch record often, so that it can
+  // object to another process's choice in time, or activate a new epoch.
   bool is_unsettled() const {
     if (!seen_.record || now_ns() + kRetrySwapNs < next_swap_ns_) return false;
     return seen_.record->pending || seen_.record->log == LogKind::none || now_ns() < contested_at_ns_ + kRecentNs;
@@ -221,8 +228,8 @@ class RecordLogSource final : public LogSource {
     bool has_lease = true;
     Result<LogGrant> grant;
     if (!seen_.version.exists && options_.single_host) {
-      // With `single_host`, use the host's ring although there is no record. If another process on this host creates a
-      // record that names another log, the presence locks detect that process.
+      // With `single_host`, use the host's log in shared memory although there is no epoch record. If another process
+      // on this host creates a record that names another log, the presence locks detect that process.
       grant = logs_.open_ring(/*record_epoch=*/0, need, failed, deadline);
     } else if (!seen_.version.exists) {
       grant = logs_.without_log(/*record_epoch=*/0, /*may_write=*/true, describe_missing_record());
@@ -248,9 +255,9 @@ class RecordLogSource final : public LogSource {
 
   // Fills in the remaining fields of the grant. This is the last step of a successful acquire().
   LogGrant complete_grant(LogGrant grant, LogNeed need, Deadline deadline) {
-    // Without an invalidation log, writers get a lock log for their IntentLocks only if they probably all use the same
-    // one. That is the case if there is no record, or with `single_host`. A record that names no log shows that the
-    // writers have failed to agree on a log.
+    // Without an invalidation log, writers can still take their IntentLocks in a separate "lock log". Provide that log
+    // only if all writers probably use the same one, which is the case if there is no epoch record, or with
+    // `single_host`. A record that names no log shows that the writers have failed to agree on a log.
     const bool may_share_log = !seen_.version.exists || options_.single_host;
     if (grant.log == nullptr && grant.may_write && may_share_log) grant.lock_log = logs_.open_lock_log(deadline);
     warn_if_unannounced(deadline);
@@ -261,8 +268,8 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
-  // Call this only if the record is missing. True if no error has occurred, so that the first write should create the
-  // record.
+  // True if the epoch record is missing only because nobody has written yet: no read of it was denied, and no attempt
+  // to create it has failed. Call this only if the record is missing.
   bool awaits_first_write() const { return !seen_.denial && swap_error_.empty(); }
 
   std::string describe_missing_record() const {
@@ -274,7 +281,8 @@ class RecordLogSource final : public LogSource {
         cause);
   }
 
-  // Returns the record that should replace the one that was read, if any.
+  // Returns the epoch record that this process should write in place of the record that it has just read, or nullopt if
+  // no change is needed now.
   std::optional<EpochRecord> propose(const LogGrant& grant, LogNeed need, Deadline deadline) {
     if (seen_.denial || (options_.is_short_lived && !is_writer())) return std::nullopt;
     if (!seen_.version.exists) return propose_first(deadline);
@@ -288,8 +296,9 @@ class RecordLogSource final : public LogSource {
 
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
     if (!grant.may_write) return propose_replacement(current, need, failures, deadline);
-    // Challenges are normally answered by the background thread. A short-lived command may exit before that thread
-    // does so, and therefore answers during its write.
+    // Another process may have set `challenged` in the epoch record, to ask whether the log is still used. Normally the
+    // background thread answers by clearing the flag. A short-lived command may exit before that thread does so, and
+    // therefore answers during its write.
     const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
     if (need == LogNeed::background || answers) return propose_as_user(current, failures, deadline);
     return std::nullopt;
@@ -325,8 +334,9 @@ class RecordLogSource final : public LogSource {
 
     own_log_failed_ = logs_.is_redis_down(current);
     if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
-    // Count this change as a failure, with two exceptions. A lost log, as after a restart of Redis, does not show that
-    // the writers disagree. A short-lived command exits soon, so the next writer can simply replace the command's log.
+    // Increment the epoch record's count of abandoned logs (`failures`), except in two cases. A lost log, as after a
+    // restart of Redis, does not show that the writers disagree. A short-lived command exits soon, so the next writer
+    // can simply replace the command's log.
     EpochRecord next = new_record(is_lost || options_.is_short_lived ? failures : std::min(failures + 1, kMaxFailures));
     // Name this node's own log only if there was no earlier failure, or if the previous log was lost. After a second
     // failure, the writers probably cannot use each other's logs, so the new record names no log.
@@ -334,12 +344,13 @@ class RecordLogSource final : public LogSource {
     return next;
   }
 
-  // Challenges a log that this reader cannot use, and proposes the reader's own log if no node clears the challenge.
-  // This does not count as a failure, because it is normal: after every restart of a container, the record still names
-  // the ring of the old container.
+  // Replaces a log that this reader cannot use, if no other process needs that log. First sets `challenged` in the
+  // epoch record, and proposes the reader's own log if no process clears that flag. This does not increment the
+  // record's `failures`, because it is normal: after every restart of a container, the record still names the
+  // shared-memory log of the old container.
   std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A node without a Redis setting does not challenge a Redis log, because the users of that log may only be idle.
-    // The exception is a node that has had a log before, which those users have replaced.
+    // A process without a Redis setting does not try to replace a Redis log, because the users of that log may only be
+    // idle. It does try if it has used a log before, because those users have then replaced its log.
     const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
     if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
     if (current.challenged) {
@@ -352,11 +363,13 @@ class RecordLogSource final : public LogSource {
     return next;
   }
 
-  // Handles a record that names a log which this node uses. Clears a challenge, or proposes a new epoch if this node is
-  // configured with another read lease than the record has.
+  // Handles an epoch record that names the log which this process uses. If another process has asked whether that log
+  // is still used (`challenged`), answers by clearing the flag. Proposes a new epoch if this process's configured read
+  // lease differs from the record's.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A challenge of this host's ring means that another host needs a log too. If this node has a Redis, it does not
-    // defend the ring: it leaves the challenge in place, and later proposes the Redis log, which hosts can share.
+    // If `challenged` is set while the epoch record names this host's log in shared memory, another host needs a log
+    // too. If this process has a Redis, it leaves the flag set instead of objecting, and later proposes the Redis log,
+    // which hosts can share.
     if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
     }
@@ -372,14 +385,15 @@ class RecordLogSource final : public LogSource {
     return changes_lease ? propose_own_log(failures, deadline) : std::nullopt;
   }
 
-  // Handles a record that names no log. Stores this writer's claim in the record, or proposes a new epoch with this
-  // node's own log once no writer objects.
+  // Handles an epoch record that names no log. Writes the ID of this writer's own log into the record as a proposal (a
+  // "claim"). Once no writer objects, proposes a new epoch with that log.
   std::optional<EpochRecord> propose_claim(const EpochRecord& current, LogNeed need, Deadline deadline) {
     if (has_amended_) return std::nullopt;
     const bool is_background = need == LogNeed::background;
     const bool is_first = !own_claim_;
-    // Test this node's own log to form the claim. The background thread repeats the test regularly. A write makes only
-    // the first test, and skips it if Redis is known to fail, so that the write does not wait for Redis.
+    // Test this node's own log before proposing it to the other writers. The background thread repeats the test
+    // regularly. A write makes only the first test, and skips it if Redis is known to fail, so that the write does not
+    // wait for Redis.
     if (is_background ? now_ns() >= next_claim_test_ns_ : is_first && !own_log_failed_) {
       own_claim_ = new_record(/*failures=*/0);
       if (!logs_.name_own_log(*own_claim_, deadline)) own_log_failed_ = true;
@@ -387,8 +401,9 @@ class RecordLogSource final : public LogSource {
     }
     if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
     const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
-    // A writer stores its claim if the record has another claim. If a write has just formed the claim, it stores the
-    // claim even if the record already has it. Other nodes thus see that short-lived commands with this log still run.
+    // A writer stores its proposal of a log (its claim) if the epoch record has a different proposal. During the write
+    // that first tests the log, it stores the proposal even if the record already has it. Other processes thus see that
+    // short-lived commands with this log still run.
     if (is_writer() && (!is_own || !is_background)) {
       if (is_background && !is_unchanged_for(kRetryClaimNs)) return std::nullopt;
       has_amended_ = true;
@@ -401,14 +416,16 @@ class RecordLogSource final : public LogSource {
     return propose_own_log(current.failures, deadline);
   }
 
-  // True once the other writers have had enough time to replace the record's claim.
+  // True once the other writers have had enough time to object to the log that the epoch record proposes (the claim).
+  // `is_own` says whether that is this process's own log.
   bool is_claim_agreed(bool is_own) const {
     if (!is_own) return is_unchanged_for(kForeignClaimWaitNs);
     const int64_t wait_ns = own_log_failed_ ? kRepairedClaimWaitNs : kClaimWaitNs;
     return now_ns() >= claim_seen_ns_ + wait_ns;
   }
 
-  // Returns a pending record that names this node's own log, or nullopt while that log does not work.
+  // Returns a record for a new epoch, not yet active, that names this node's own log, or nullopt while that log does
+  // not work.
   std::optional<EpochRecord> propose_own_log(uint32_t failures, Deadline deadline) {
     if (now_ns() < next_own_log_ns_) return std::nullopt;
     EpochRecord next = new_record(failures);
@@ -417,7 +434,7 @@ class RecordLogSource final : public LogSource {
     return std::nullopt;
   }
 
-  // Returns a pending record with a new epoch that names no log.
+  // Returns the record for a new epoch. The record is pending (not yet active), and names no log.
   EpochRecord new_record(uint32_t failures) const {
     return {.epoch = random_u64(),
             .pending = true,
@@ -461,19 +478,25 @@ class RecordLogSource final : public LogSource {
   bool has_seen_record_ = false;
   bool has_compared_read_lease_ = false;
   bool has_used_log_ = false;
-  bool has_amended_ = false;     // True if the running acquire() has proposed an amendment.
+  // True if the running acquire() has already tried to store a proposed log in the epoch record, or to clear the
+  // record's flag `challenged`.
+  bool has_amended_ = false;
   bool own_log_failed_ = false;  // True if this node's Redis has failed since the node last used a log.
   bool has_warned_of_denial_ = false;
   bool has_checked_nesting_ = false;
   bool is_nested_ = false;
   bool was_read_prompt_ = false;
-  std::optional<EpochRecord> own_claim_;  // Names this node's own log, or no log if the last test of it failed.
-  std::string swap_error_;                // The message of the last swap that failed.
+  // The log that this process proposes while the epoch record names none. It is the process's own log, or no log if the
+  // last test of that log failed.
+  std::optional<EpochRecord> own_claim_;
+  std::string swap_error_;  // The error message of the last failed attempt to write the epoch record.
   std::atomic<int64_t> written_at_ns_{kLongAgoNs};
   std::atomic<bool> has_granted_write_{false};
-  int64_t contested_at_ns_ = kLongAgoNs;  // When this node last saw a challenge, or replaced another node's log.
-  int64_t claim_seen_ns_ = 0;             // When a read first returned the present claim.
-  int64_t foreign_seen_ns_ = kLongAgoNs;  // When the record last changed to a foreign log or claim.
+  // When this process last saw `challenged` in the epoch record, or replaced the log of another process.
+  int64_t contested_at_ns_ = kLongAgoNs;
+  int64_t claim_seen_ns_ = 0;  // When a read of the epoch record first returned the present epoch and log ID.
+  // When the epoch record last changed to name or propose a log that this process does not share.
+  int64_t foreign_seen_ns_ = kLongAgoNs;
   int64_t next_claim_test_ns_ = 0;
   int64_t next_challenge_ns_ = 0;
   int64_t next_swap_ns_ = 0;

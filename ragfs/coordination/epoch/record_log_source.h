@@ -19,9 +19,10 @@ struct RecordLogOptions {
   HostTree tree;
   // Opens a Redis log, like open_redis_log(). The function is empty if no Redis is configured.
   std::function<Result<std::shared_ptr<InvalidationLog>>(std::string_view id, Deadline)> open_redis;
-  // The read lease that this node proposes for a new epoch. All nodes use the value in the epoch record.
+  // The read lease is the time for which a reader may serve hits after a poll of Redis. This is the length that this
+  // node proposes for a new epoch. All nodes use the value in the epoch record.
   int64_t read_lease_ms = 10;
-  // If true, the node uses its host's ring when the epoch record is missing and cannot be created.
+  // If true, the node uses its host's log in shared memory when the epoch record is missing and cannot be created.
   bool single_host = false;
   const Clock* clock = &boot_clock();
   // True for a process that runs a single command. It creates or changes the epoch record only if it writes.

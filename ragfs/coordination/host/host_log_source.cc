@@ -13,8 +13,9 @@
 namespace ragfs {
 namespace {
 
-// A private ring that is used when the shared ring cannot be opened. is_replaced() tries to open the shared ring once a
-// minute, and returns true once that has succeeded, so that the node changes to the shared ring.
+// A log in this process's own memory, used when the host's log in shared memory (the shared ring) cannot be opened.
+// is_replaced() tries to open the shared ring once a minute, and returns true once that has succeeded, so that the node
+// changes to the shared ring.
 class FallbackRing final : public InvalidationLog {
  public:
   FallbackRing(const HostTree& tree, const Clock& clock)
@@ -67,7 +68,8 @@ class HostLogSource final : public LogSource {
     grant_.log = ring ? std::move(*ring) : std::make_shared<FallbackRing>(tree_, clock_);
     const uint64_t hash = hash64(grant_.log->id());
     grant_.epoch = std::max<uint64_t>(hash, 1);
-    // Set the lowest bit, because the tag 0 is reserved for nodes without a ring.
+    // The tag tells the other processes on this host which log this process uses. Set its lowest bit, because the tag 0
+    // means a process that uses Redis or no log.
     const uint32_t tag = static_cast<uint32_t>(hash >> 32) | 1;
     grant_.presence = make_presence(tree_, tag, ring ? "" : ring.error().message);
   }

@@ -22,9 +22,10 @@ enum class Role : uint8_t { caching, writing };
 constexpr int kTagBits = 28;
 constexpr off_t kTagCount = off_t{1} << kTagBits;
 
-// Returns the offset of the lock byte for the tag 0; a node adds its own tag. From the highest bits to the lowest, an
-// offset consists of 32 bits of the identity hash, `below`, the role and the tag. `below` is true if the node's own
-// tree lies within the tree of `identity_hash`.
+// Returns the start of the range of bytes that processes lock to show that they cache or write (`role`) a tree. Each
+// process locks the byte at this offset plus its tag, a number that identifies its log. From the highest bits to the
+// lowest, an offset consists of 32 bits of the identity hash, `below`, the role and the tag. `below` is true if the
+// node's own tree lies within the tree of `identity_hash`.
 off_t first_offset(uint64_t identity_hash, Role role, bool below) {
   const uint64_t key = (identity_hash & UINT32_MAX) << 2 | (below ? 2U : 0U) | static_cast<uint64_t>(role);
   return static_cast<off_t>(key << kTagBits);
@@ -38,8 +39,8 @@ bool is_locked(int fd, off_t start, off_t length) {
   return length > 0 && (::fcntl(fd, F_OFD_GETLK, &range) != 0 || range.l_type != F_UNLCK);
 }
 
-// After a transient error, the caller must fail instead of skipping the directory, because other processes may be able
-// to lock that directory and rely on it.
+// Whether an error in opening or locking a directory may be temporary. After such an error, the caller must fail
+// instead of skipping the directory, because other processes may be able to lock that directory and rely on it.
 bool is_transient(int sys_errno) {
   return sys_errno == EMFILE || sys_errno == ENFILE || sys_errno == ENOMEM || sys_errno == EIO || sys_errno == EINTR ||
          sys_errno == ENOLCK;
@@ -95,7 +96,8 @@ class PresenceLocks final : public Presence {
     all.push_back(tree_.identity_hash);
     std::map<std::string, Site> by_path;
     by_path[tree_.ring_directory].identities = all;
-    // "/" is required, because its locks also stand in for those on ancestors that this process cannot read.
+    // Locking "/" must succeed, because the locks on "/" also serve in place of those on any ancestor directory that
+    // this process cannot read.
     by_path["/"] = {.identities = all, .required = true};
     for (const uint64_t identity : all) {
       const auto directory = tree_.directories.find(identity);
@@ -187,9 +189,9 @@ class PresenceLocks final : public Presence {
   const HostTree tree_;
   const off_t tag_;
   const std::string ring_error_;
-  Mutex mutex_;  // May be held during the lock calls, because they never wait.
+  Mutex mutex_;  // This mutex may be held during fcntl() lock calls, because those calls never wait.
   std::vector<Site> sites_ RAGFS_GUARDED_BY(mutex_);
-  std::array<bool, 2> held_ RAGFS_GUARDED_BY(mutex_) = {};  // by role
+  std::array<bool, 2> held_ RAGFS_GUARDED_BY(mutex_) = {};  // For each Role, whether its locks have been taken.
   std::string problem_ RAGFS_GUARDED_BY(mutex_);            // Why other nodes might not see our locks, or empty.
   bool inherited_ RAGFS_GUARDED_BY(mutex_) = false;
   ForkGuard fork_guard_{[this] { close_in_child(); }};

@@ -108,7 +108,8 @@ constexpr std::string_view kRemediesWithoutInfo =
     ". Either allow the command (ACL: +info +role), or keep the cache entries in that Redis and set "
     "cache.coordination.redis to a small ordinary one";
 
-// An entry is its kind as a digit, its ID in 16 hexadecimal digits, and 8 little-endian bytes per object.
+// In Redis, a log entry consists of one digit for its kind, its ID in 16 hexadecimal digits, and 8 little-endian bytes
+// per object.
 constexpr size_t kEntryHeaderBytes = 17;
 
 std::string encode_redis_entry(const LogEntry& entry) {

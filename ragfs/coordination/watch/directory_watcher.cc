@@ -71,7 +71,8 @@ class DirectoryWatcher::Impl {
  private:
   static constexpr uint64_t kNothingDeferred = UINT64_MAX;
   static constexpr size_t kFirstScanDirectories = 1'000;
-  // The most directories that one round scans. The limit is small, because no events are handled during the scan.
+  // The most directories that one iteration of the watcher's loop lists and starts to watch. The limit is small,
+  // because no events are handled meanwhile.
   static constexpr size_t kScanStepDirectories = 250;
   static constexpr size_t kMaxDeferredChanges = 16'384;
   static constexpr size_t kMaxUnmergedChanges = 64;
@@ -82,8 +83,8 @@ class DirectoryWatcher::Impl {
   // How long the thread lets events accumulate. A program cannot fill the kernel's queue, which holds 16,384 events by
   // default, in this time.
   static constexpr int kBatchMs = 30;
-  // How long try_catch_up() waits for a round. A round normally takes microseconds, so waiting for it is faster than
-  // handing the non-blocking call to another thread.
+  // How long try_catch_up() waits for the watcher's thread to handle the queued events. That normally takes
+  // microseconds, so waiting is faster than handing the non-blocking call to another thread.
   static constexpr int64_t kTryCatchUpMs = 1;
 
   uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
@@ -111,8 +112,8 @@ class DirectoryWatcher::Impl {
     is_watching_ = state_->empty();
   }
 
-  // Reports that the scan is still running. During a retry after a failure, the reason of that failure stays in place
-  // until the scan has succeeded.
+  // Reports that not all directories are watched yet. During a retry after a failure, reports nothing, so that the
+  // failure's message stays until all directories are watched.
   void report_incomplete() {
     if (state_.value_or("").empty()) {
       set_state(fmt::format("the directories of {} are being scanned for watching", root_),
@@ -178,9 +179,9 @@ class DirectoryWatcher::Impl {
     });
   }
 
-  // If many changes are deferred, replaces all those below a busy directory by one `directory_attributes` change of
-  // that directory. The new change need not say that directories have moved, because on_change has already seen each
-  // original change once.
+  // If many changes are deferred, replaces all those below a directory that a mutation is changing (busy_directory) by
+  // one `directory_attributes` change of that directory. The new change need not say that directories have moved,
+  // because on_change has already seen each original change once.
   void merge_deferred() {
     if (changes_.size() <= kMaxUnmergedChanges || !handlers_.busy_directory) return;
     ChangeSet merged;
@@ -202,8 +203,8 @@ class DirectoryWatcher::Impl {
     const bool may_have_moved = tree_->take_ancestor_event();
     // Watch the ancestors again, because a symlink on the root's path may have been replaced by a new symlink.
     if (may_have_moved) tree_->watch_ancestors(root_);
-    // Skip the check of the root in most rounds that have nothing to report. Such rounds are frequent: they find no
-    // events, or only those of lock files and temporary files.
+    // Skip the check that the root is still at its path if this iteration has nothing to report and no check is due.
+    // Such iterations are frequent: they find no events, or only those of lock files and temporary files.
     const bool needs_root = is_requested || may_have_moved || !changes_.empty() || root_check_at_.expired();
     if (needs_root && !check_root()) return;
     const uint64_t position = changes_.empty() ? 0 : log_position();
@@ -246,8 +247,9 @@ class DirectoryWatcher::Impl {
       {
         const MutexLock lock(mutex_);
         answered_ = requests;
-        // Let try_catch_up() wait again once a requested round was fast. Only a requested round counts, because it
-        // always accesses the disk, and thus shows whether the disk is fast again.
+        // After a timeout, try_catch_up() stops waiting for this thread. Let it wait again once an iteration that
+        // catch_up() has requested was fast. Only such an iteration always accesses the disk, and thus shows whether
+        // the disk is fast again.
         if (is_requested && !slow_at.expired()) is_overdue_ = false;
       }
       round_ended_.notify_all();
@@ -264,18 +266,23 @@ class DirectoryWatcher::Impl {
   std::atomic<bool> stopping_{false};
   std::atomic<bool> is_watching_{false};
   std::atomic<bool> is_handling_{false};
-  std::atomic<bool> is_overdue_{false};  // True if catch_up() has timed out since the last fast round.
-  // If changes are deferred, the value of log_position() just before on_change last saw them.
+  // True from a timeout of catch_up() until the watcher's thread answers a catch_up() quickly again.
+  std::atomic<bool> is_overdue_{false};
+  // The position of the invalidation log just before on_change last deferred a change, or kNothingDeferred if no change
+  // is deferred.
   std::atomic<uint64_t> deferred_at_{kNothingDeferred};
-  std::atomic<uint64_t> requests_{0};  // Counts the rounds that catch_up() has requested.
+  // How often catch_up() has asked the watcher's thread to handle the queued events.
+  std::atomic<uint64_t> requests_{0};
   Mutex mutex_;
   CondVar round_ended_;
   uint64_t answered_ RAGFS_GUARDED_BY(mutex_) = 0;
   // Once the watcher's thread has started, only that thread uses the following members.
   OwnedFd root_fd_;
   struct stat root_status_ = {};
-  bool is_batching_ = false;           // True if the last round had events, or has deferred changes.
-  std::unique_ptr<WatchedTree> tree_;  // nullptr after a failure
+  // True if the last iteration of run() read events, or if deferred changes remain. New events then do not wake the
+  // thread.
+  bool is_batching_ = false;
+  std::unique_ptr<WatchedTree> tree_;  // The inotify watches. It is nullptr after a failure.
   ChangeSet changes_;                  // The changes that on_change has not accepted yet.
   std::optional<std::string> state_;
   Deadline retry_at_;

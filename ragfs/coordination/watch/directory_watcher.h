@@ -63,11 +63,12 @@ class DirectoryWatcher {
  public:
   // Watches the first 1,000 directories and calls on_state before it returns. The rest are added in the background.
   DirectoryWatcher(std::string root, WatchHandlers handlers, WatchOptions options = {});
-  // No handler runs afterwards.
+  // Stops the watcher. No handler runs after the destructor has returned.
   ~DirectoryWatcher();
 
-  // `current`: on_change has seen all changes so far. `unwatched`: not every directory is watched, and on_state has
-  // received the reason. `behind`: the wait has timed out, so some changes may still be unreported.
+  // The result of catch_up(). `current`: on_change has seen all changes so far. `unwatched`: not every directory is
+  // watched, and on_state has received the reason. `behind`: the wait has timed out, so some changes may still be
+  // unreported.
   enum class Progress : uint8_t { current, unwatched, behind };
   // Waits at most `timeout_ms` until on_change has seen all events that the kernel has queued. If no event is queued,
   // the call makes one system call and takes no lock.

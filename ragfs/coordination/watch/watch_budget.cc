@@ -11,8 +11,9 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWatchesPerBlock = 256;
-// Each byte of the file from this offset on stands for one inotify instance. Each byte before it stands for a block of
-// kWatchesPerBlock watches.
+// The RAGFS processes of one user divide the inotify limits among themselves by locking bytes of a shared file. Locking
+// a byte at or after this offset reserves one inotify instance. Locking a byte before it reserves kWatchesPerBlock
+// watches.
 constexpr off_t kFirstInstanceByte = off_t{1} << 32;
 
 size_t read_limit(const WatchLimits& limits, std::string_view name, size_t kernel_default) {

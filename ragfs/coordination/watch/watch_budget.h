@@ -22,7 +22,8 @@ struct WatchLimits {
 
 class WatchBudget {
  public:
-  // If the shared file cannot be opened, the budget applies the limits to this watcher alone.
+  // Opens the file in which the user's RAGFS processes reserve their shares of the inotify limits. If that fails, the
+  // budget applies the limits to this watcher alone.
   explicit WatchBudget(const WatchLimits& limits);
 
   // Reserves one inotify instance. Errors: full (the message names the limit to raise).

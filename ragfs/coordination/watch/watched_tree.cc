@@ -31,8 +31,8 @@ bool is_temp_file_name(std::string_view name) {
   });
 }
 
-// Remembers `file` until its next event. That event may never come, so the set is cleared when it is full. Forgetting a
-// file costs at most one cache miss.
+// Adds `file` to `files`, where it stays until its next inotify event. That event may never come, so the set is cleared
+// when it is full. Forgetting a file costs at most one cache miss.
 template <typename T>
 void await_next_event(std::set<T>& files, const T& file) {
   constexpr size_t kMaxFiles = 1024;
@@ -182,8 +182,9 @@ WatchHandlers::Change WatchedTree::change_of_file(const Path& path, const inotif
     return Change::renamed_into_place;
   }
   if ((event.mask & IN_CLOSE_WRITE) == 0) return Change::file;
-  // If this is the close that follows a rename by RAGFS, report it as that rename. It cannot be dropped, because the
-  // kernel merges consecutive equal events, so it may also stand for a close by another program.
+  // RAGFS closes a file after it has renamed the file into place. Report such a close event as that rename. The event
+  // cannot be dropped, because the kernel merges consecutive equal events, so it may also stand for a close by another
+  // program.
   return awaited_close ? Change::renamed_into_place : Change::closed;
 }
 

@@ -32,7 +32,7 @@ class WatchedTree {
 
   // The inotify descriptor, which is readable while events are queued.
   int fd() const { return inotify_.get(); }
-  // False if a directory is still to be scanned.
+  // False if a directory still has to be watched and listed by scan().
   bool is_complete() const { return unscanned_.empty(); }
   // Watches and lists up to `max_directories` of the directories that are not scanned yet.
   // Errors: full (an inotify limit is reached), not_supported (the file system does not report changes), system errors.
@@ -42,8 +42,8 @@ class WatchedTree {
   void watch_ancestors(const std::string& path);
   // Whether an event for the root or for one of its ancestors may have been read since the last call.
   bool take_ancestor_event() { return std::exchange(has_ancestor_event_, false); }
-  // Adds the waiting events to `changes`, without blocking. Returns false if events were lost.
-  // `queued_bytes` is a result of queued_event_bytes().
+  // Reads the queued inotify events, and adds their paths to `changes`, without blocking. Returns false if events were
+  // lost. `queued_bytes` is a result of queued_event_bytes().
   bool read_events(int queued_bytes, ChangeSet& changes);
 
  private:
