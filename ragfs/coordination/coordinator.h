@@ -76,7 +76,8 @@ struct CoordinatorOptions {
   // Called when CoordinationStatus::mode or CoordinationStatus::reason changes. The call holds no lock, and may come
   // from any thread, including the constructor's.
   std::function<void(const CoordinationStatus&)> on_change;
-  // Called for each rise of the floor. The call holds no lock, and may come from any thread.
+  // Called for each rise of the floor. The call holds no lock, and may come from any thread, including the
+  // constructor's.
   std::function<void(FloorCause)> on_floor_rise = {};
 };
 

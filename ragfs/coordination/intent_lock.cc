@@ -33,9 +33,9 @@ constexpr int64_t kDrainMs = 1'000;
 constexpr int64_t kMaxLockWaitMs = 30'000;
 constexpr int kMaxLockPollMs = 25;
 constexpr size_t kMaxForbiddenStates = 64;
-// A mutation may leave a lock in the log for a late request, and return without waiting for that lock's expiry. It does
-// so only while fewer intents than this are open. The reason is that a full log in shared memory drops the intents that
-// expire first, and such locks have a shorter TTL than ordinary intents.
+// A mutation may leave its lock in a log in shared memory (a ring), because one of its requests may still arrive. It
+// returns before that lock has expired only while fewer intents than this are open. The reason is that a full ring
+// drops the intents that expire first, and such locks have a shorter TTL than ordinary intents.
 constexpr size_t kMaxOpenIntentsToDefer = Ring::kSlots / 2;
 
 ObjectId forbidding_object(uint64_t state) { return mix64(state) & ~ObjectId{1}; }

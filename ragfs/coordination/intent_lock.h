@@ -56,8 +56,8 @@ class IntentLock {
   // Whether the lock stays in the log after its mutation, and in which mode. `as_held` means exclusive if the lock has
   // ever been exclusive, and otherwise shared. The values are ordered from the weakest to the strongest.
   enum class Kept : uint8_t { no, shared, as_held, exclusive };
-  // Says who waits for a lock that stays in the log after its mutation. Somebody must wait for its expiry, because a
-  // log in shared memory (a ring) disappears with its last process. With `by_caller`, the mutation returns only after
+  // Says who waits for the expiry of a lock that stays in a log in shared memory (a ring) after its mutation. Somebody
+  // must wait, because a ring disappears when its last process exits. With `by_caller`, the mutation returns only after
   // the expiry.
   enum class Wait : uint8_t {
     by_caller,

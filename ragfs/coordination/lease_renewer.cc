@@ -13,10 +13,10 @@ constexpr int64_t kRecentReadMs = 1'000;
 constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
-// An idle node stops probing for writers on its host that use another log after kMaxSlowProbes slow probes in a row.
-// For each probe, the kernel walks the presence locks of all nodes on the host, so the total cost is quadratic: 170
-// idle nodes would use most of a core. A few slow probes are tolerated, because they may only mean that the thread was
-// preempted.
+// A node regularly probes for writers on its host that use another log. An idle node stops doing so after
+// kMaxSlowProbes slow probes in a row. For each probe, the kernel walks the presence locks of all nodes on the host, so
+// the total cost is quadratic: 170 idle nodes would use most of a core. A few slow probes are tolerated, because they
+// may only mean that the thread was preempted.
 constexpr int64_t kSlowProbeNs = kNsPerMs;
 constexpr int64_t kMaxSlowProbes = 20;
 
@@ -140,7 +140,7 @@ Deadline LeaseRenewer::renew_epoch() {
 bool LeaseRenewer::stays_current() const {
   if (!options_.caches) return false;
   // A process that currently revalidates every hit keeps renewing its leases in the background even if it is idle. Its
-  // readers do not try to renew them, so only this thread can end that state.
+  // readers do not try to renew the leases, so the process depends on the background thread to get them back.
   return consecutive_slow_probes_ < kMaxSlowProbes || !recently_used_until_.expired() || follower_.is_blocked();
 }
 

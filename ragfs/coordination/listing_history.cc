@@ -7,10 +7,10 @@
 namespace ragfs {
 namespace {
 
-// Finds the child of the directory `listing` that one log item may have changed, and adds it to `children`. The item's
-// `objects` are the IDs that it changes directly, then a ChainMarker, and then the listings of further ancestors, from
-// the deepest to the root. Returns false if `listing` is among the directly changed IDs, because any child may then
-// have changed.
+// Finds the child of the directory `listing` that one log item may have changed, and adds that child to `children`. The
+// item's `objects` may end with the listings of the changed path's ancestors. A ChainMarker precedes these listings,
+// and says that only one child of each can have changed. Returns false if the item names `listing` before any
+// ChainMarker, because any child may then have changed.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
   if (named == objects.end()) return true;

@@ -182,8 +182,8 @@ class LogFollower {
   }
   void start_session(LogGrant grant) RAGFS_REQUIRES(mutex_);
   void apply(const LogReply& reply) RAGFS_REQUIRES(mutex_);
-  // Records the view's open intents as writes with an unknown outcome. Call this before missed log entries (a gap) or a
-  // new epoch replace them, because this node may then never see how they ended.
+  // Records the view's open intents as writes with an unknown outcome, because this node may never see how they ended.
+  // Call this before the view discards them, which it does when it has missed log entries (a gap) or is reset.
   void abandon_open_intents() RAGFS_REQUIRES(mutex_);
   void request_floor(FloorCause cause) RAGFS_REQUIRES(mutex_);
   // differences_ lists the cache entries that were found to differ from the backend. Decides for each difference

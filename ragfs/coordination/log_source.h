@@ -43,8 +43,8 @@ struct LogGrant {
   CoordinationMode mode = CoordinationMode::revalidate;
   std::shared_ptr<InvalidationLog> log;  // nullptr in the mode `revalidate`
   std::shared_ptr<Presence> presence;    // nullptr if no other process can reach the tree
-  // False if this process must not write now, because a new epoch is not active yet, or because the epoch record names
-  // a log that this process cannot use.
+  // False if this process must not write now, because a new epoch is not active yet, or because the epoch record is
+  // damaged or names a log that this process cannot use.
   bool may_write = true;
   // The full length of the read lease, for which a reader may serve hits after a poll of Redis. The Coordinator
   // shortens it to allow for clock drift.

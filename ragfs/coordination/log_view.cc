@@ -30,8 +30,8 @@ constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
 constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
 constexpr int kRecordPositionShift = 16;
 constexpr uint64_t kSetOpenFlag = 1;
-// Set in an object's record if the latest log entry for the object was a mark, and not a commit. Older cache entries of
-// the object then need a revalidation instead of being misses.
+// Set in an object's record if the record was last updated by a mark of this process, and not by a commit or an expiry.
+// Older cache entries of the object then need a revalidation instead of being misses.
 constexpr uint64_t kMarkFlag = uint64_t{1} << 15;
 constexpr uint64_t kRecordTagMask = kMarkFlag - 1;
 constexpr size_t kSubtreeKind = 1;

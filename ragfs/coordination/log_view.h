@@ -48,9 +48,10 @@ class LogView {
   bool subtrees_changed_since(Stamp stamp) const noexcept;
   // The position of the last log entry that was applied, or 0 after reset().
   uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
-  // Returns true if two or more log entries after `position` have changed `object`. Several objects share one
-  // LastChanges, so the result can also be true because of other objects; only false is certain. This method ignores
-  // the epoch and the floor, so the caller must check them afterwards.
+  // Returns true if two or more log entries after `position` have changed `object`. A mark of this process that names
+  // `object` counts as a change. The view tracks this for groups of objects, so the result can also be true because of
+  // other objects; only false is certain. This method ignores the epoch and the floor, so the caller must check them
+  // afterwards.
   bool changed_twice_since(ObjectId object, uint64_t position) const noexcept {
     return last_changes_[object / 2 % kLastChanges].previous.load(std::memory_order_acquire) > position;
   }

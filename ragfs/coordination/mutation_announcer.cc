@@ -183,8 +183,8 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::commit_in_current_epoch(I
     RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<LogSession> current,
                            log_failed ? recover_session(*session, deadline) : confirm_session(deadline));
     if (current != session) {
-      // The process has changed to another log meanwhile. Readers of that log do not see a commit in the previous log,
-      // so commit again.
+      // The epoch or its log has changed meanwhile. Readers in the new epoch may not see the earlier commit, so commit
+      // again.
       session = std::move(current);
       continue;
     }

@@ -42,8 +42,8 @@ bool path_names_file(const std::string& path, const struct stat& file) {
   return ::lstat(path.c_str(), &named) == 0 && named.st_dev == file.st_dev && named.st_ino == file.st_ino;
 }
 
-// Removes the ring's file at `path` if no process holds or uses the ring, as shown by the locks on the file's first two
-// bytes. In that case, `fd` holds both locks afterwards.
+// Removes the ring's file at `path` if no process uses the ring or holds its mutex, as shown by the locks on the file's
+// first two bytes. In that case, `fd` holds both locks afterwards.
 void remove_ring_if_unused(const std::string& path, int fd) {
   struct stat status = {};
   if (set_byte_lock(fd, F_WRLCK, kRingLockByte, 2) == 0 && ::fstat(fd, &status) == 0 && path_names_file(path, status)) {

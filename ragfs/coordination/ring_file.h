@@ -67,7 +67,8 @@ class RingFile {
   Result<Join> join();
   // Maps the segment that the file names. Returns false unless the segment is an intact ring that belongs to this file.
   bool attach();
-  // Creates a segment with an empty ring, and writes its number and ID to the file at path_.
+  // Creates a shared memory segment with an empty ring. Writes the segment's number and the ring's ID to the file at
+  // path_.
   Result<void> create();
 
   const std::string path_;

@@ -16,8 +16,8 @@ constexpr int64_t kMaxWriteDelayNs = 15 * 60 * kNsPerSec;
 size_t end_of_direct_objects(std::span<const ObjectId> objects) {
   const auto marker = std::ranges::find_if(objects, is_chain_marker);
   const auto index = static_cast<size_t>(marker - objects.begin());
-  // The marker `child_may_change` means that the listing right after it may be that of the written path's parent. The
-  // write changes that listing directly, so include it too.
+  // If the first marker is `child_may_change`, the listing right after it may be that of the written path's parent. The
+  // write then changes that listing directly, so include it too.
   if (marker != objects.end() && ChainMarker{*marker} == ChainMarker::child_may_change) return index + 2;
   return index;
 }

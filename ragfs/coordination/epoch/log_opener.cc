@@ -171,8 +171,8 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
 bool LogOpener::is_foreign(const EpochRecord& record) const {
   if (record.tree_hash != options_.tree.tree_hash) return true;
   if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
-  // The record's log ID is not this host's. If the record does not say that the ID is another host's, and this process
-  // has a Redis, the ID may name a log in that same Redis. Do not report the log as foreign in that case.
+  // The record has the ID of a log other than this host's log in shared memory. With LogKind::host, that log is another
+  // host's. Otherwise it may be a Redis log, which is certainly foreign only if this process has no Redis.
   return record.log == LogKind::host || !options_.open_redis;
 }
 

@@ -74,7 +74,7 @@ class LogOpener {
   // Opens redis_.log if necessary, and tests that it accepts an entry.
   Result<void> test_redis(Deadline deadline);
   // Stops using the log in shared memory (the ring). Returns the presence locks, which make this process visible to the
-  // others on its host. Their tag is 0, which tells those processes that this one uses no ring.
+  // others on its host. The locks have the tag 0, which means that this process uses no ring.
   std::shared_ptr<Presence> untagged_presence();
 
   const RecordLogOptions& options_;

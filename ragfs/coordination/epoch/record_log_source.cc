@@ -268,8 +268,8 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
-  // True if the epoch record is missing only because nobody has written yet: no read of it was denied, and no attempt
-  // to create it has failed. Call this only if the record is missing.
+  // True if the first write can be expected to create the epoch record: the last read of the record was not denied, and
+  // no attempt to write it has failed. Call this only if the record is missing.
   bool awaits_first_write() const { return !seen_.denial && swap_error_.empty(); }
 
   std::string describe_missing_record() const {
@@ -424,8 +424,8 @@ class RecordLogSource final : public LogSource {
     return now_ns() >= claim_seen_ns_ + wait_ns;
   }
 
-  // Returns a record for a new epoch, not yet active, that names this node's own log, or nullopt while that log does
-  // not work.
+  // Returns the record for a new epoch that uses this process's own log. The record is pending (not yet active).
+  // Returns nullopt while that log does not work.
   std::optional<EpochRecord> propose_own_log(uint32_t failures, Deadline deadline) {
     if (now_ns() < next_own_log_ns_) return std::nullopt;
     EpochRecord next = new_record(failures);
@@ -495,7 +495,8 @@ class RecordLogSource final : public LogSource {
   // When this process last saw `challenged` in the epoch record, or replaced the log of another process.
   int64_t contested_at_ns_ = kLongAgoNs;
   int64_t claim_seen_ns_ = 0;  // When a read of the epoch record first returned the present epoch and log ID.
-  // When the epoch record last changed to name or propose a log that this process does not share.
+  // When the epoch record last changed to name or propose a log that this process does not share. Changes before this
+  // process's first write do not count.
   int64_t foreign_seen_ns_ = kLongAgoNs;
   int64_t next_claim_test_ns_ = 0;
   int64_t next_challenge_ns_ = 0;

@@ -203,8 +203,8 @@ class DirectoryWatcher::Impl {
     const bool may_have_moved = tree_->take_ancestor_event();
     // Watch the ancestors again, because a symlink on the root's path may have been replaced by a new symlink.
     if (may_have_moved) tree_->watch_ancestors(root_);
-    // Skip the check that the root is still at its path if this iteration has nothing to report and no check is due.
-    // Such iterations are frequent: they find no events, or only those of lock files and temporary files.
+    // Skip the check that the root is still at its path in most iterations that have no change to report. Such
+    // iterations are frequent: they find no events, or only those of lock files and temporary files.
     const bool needs_root = is_requested || may_have_moved || !changes_.empty() || root_check_at_.expired();
     if (needs_root && !check_root()) return;
     const uint64_t position = changes_.empty() ? 0 : log_position();
