@@ -29,7 +29,8 @@ CacheCore::CacheCore(CacheCoreConfig config, std::shared_ptr<CacheProvider> prov
       writer_(config_.failure_mode, clock_, tiers_, worker_, counters_),
       read_executor_(config_.batch_width),
       fork_guard_([this] {
-        // Abandon the parent's state only once. The guard runs again in a grandchild if the child calls fork() too.
+        // Abandon the parent's state only once. This fork handler runs again in a grandchild if the child calls fork()
+        // too.
         if (!in_child_.exchange(true)) backends_.abandon_in_child();
       }) {
   if (config_.prefetch.enabled || config_.warm_on_start) {

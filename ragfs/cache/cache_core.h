@@ -60,7 +60,7 @@ class CacheCore {
   PathHints& path_hints() { return path_hints_; }
   std::atomic<int>& active_scanners() { return active_scanners_; }
   ReadExecutor& read_executor() { return read_executor_; }
-  // nullptr unless prefetching or warm-up on start is enabled.
+  // Returns the executor that runs prefetches. It is nullptr unless prefetching or warm-up on start is enabled.
   PrefetchExecutor* prefetch_executor() { return prefetch_executor_.get(); }
 
   GuardedProvider& provider() { return tiers_.provider(); }

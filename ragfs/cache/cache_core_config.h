@@ -17,11 +17,12 @@ namespace ragfs {
 struct CacheCoreConfig {
   std::string name_space = "openviking";
   FailureMode failure_mode = FailureMode::bypass;
-  int64_t default_ttl_ms = 0;                 // lifetime of entries; 0 = unlimited
-  int64_t mutation_lock_timeout_ms = 30'000;  // see mutation_deadline()
+  int64_t default_ttl_ms = 0;  // lifetime of entries; 0 = unlimited
+  // How long a mutation without a deadline may wait before its backend call, for example for its locks.
+  int64_t mutation_lock_timeout_ms = 30'000;
   // The maximum number of concurrent backend reads that do not use single-flight. Further such reads wait.
   size_t max_direct_reads = 256;
-  size_t batch_width = 8;  // concurrent backend reads of one batch
+  size_t batch_width = 8;  // the usual number of backend reads that one batch runs at once
   size_t max_negative_entries = 65'536;
   InvalidationConfig invalidation;
   InflightLimits inflight;

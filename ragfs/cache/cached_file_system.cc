@@ -56,7 +56,8 @@ CachedFileSystem::~CachedFileSystem() {
 
 FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   // For a directory that the cache knows, return already_exists without a backend call. Do that only for the default
-  // mode, because an object store rejects any other mode with a different error, even if the directory exists.
+  // permission bits, because an object store rejects any other `mode` with a different error, even if the directory
+  // exists.
   const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass.cache;
   if (may_skip && reads_.is_known_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
   FlaggedResult<void> made = writes_.mkdir(ctx, path, mode, hints);

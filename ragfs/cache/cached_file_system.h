@@ -72,8 +72,8 @@ class CachedFileSystem final : public FileSystem {
     return batches_.read_dir_many(ctx, paths);
   }
 
-  // Forwards the call only if it bypasses the cache, and otherwise returns no listings. A traversal that may use the
-  // cache does not need this method, because TreeWalker fetches the listings for it.
+  // Lists the subtree in the backend if the call bypasses the cache, and otherwise returns no listings. A traversal
+  // that may use the cache does not need this method, because TreeWalker fetches the listings for it.
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
     if (!ctx.bypass.cache) return std::vector<DirectoryListing>();
@@ -197,9 +197,9 @@ class CachedFileSystem final : public FileSystem {
   // Stops scans and prefetching for this mount, and waits for running prefetches. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);
 
-  // See AgePolicy::is_exclusive().
+  // True if the mount currently expects no outside changes, and so serves old entries before it revalidates them.
   bool is_exclusive() const { return mount_.ages().is_exclusive(); }
-  // See Scanner::warning().
+  // Returns a message for the operator that says why the last scan was incomplete, or "" if there is no problem.
   std::string scan_warning() const;
   uint64_t count(CacheCounter counter) const { return mount_.counters().read(counter); }
   // Latencies of the backend calls for missed files and listings.

@@ -26,8 +26,9 @@ int64_t due_age_ns(const MountCacheConfig& config) {
   return Scanner::max_requests(config) > 0 ? age_ns - age_ns / 50 : age_ns;
 }
 
-// Allows four slots for each key that a scan can list. Besides its own slot, a key may need slots for its directory,
-// and the hash table needs free slots.
+// Returns the size limit of the hash table of versions that the backend has confirmed. It allows four slots for each S3
+// key that a scan can list: besides its own slot, a key may need slots for its directory, and the table needs free
+// slots.
 size_t max_confirmation_slots(const MountCacheConfig& config) {
   return std::max(Scanner::max_requests(config) * kKeysPerPage * 4, size_t{1} << 18);
 }

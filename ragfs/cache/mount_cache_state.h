@@ -37,7 +37,7 @@ struct MountCacheConfig {
   bool enabled = true;
   bool cacheable = true;  // false keeps the cache off, even after set_enabled()
   IdentityUse use;
-  // The version of an entry that is older than this is compared with the backend's version (a revalidation); 0 = never.
+  // An entry is revalidated when it is older than this; 0 = never.
   int64_t revalidate_ms = 0;
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
   // served first and revalidated afterwards; see AgePolicy.
@@ -52,8 +52,9 @@ struct MountCacheConfig {
   bool checks_access = false;
   std::shared_ptr<KeyLister> key_lister;  // lists the backend's keys for scans; nullptr if the mount should not scan
   int64_t scan_requests_per_minute = 0;
-  // Set if the backend is an object store in which every creator of lock files uses the invalidation log. While the
-  // mount is exclusive, KnownLockFiles then answers the searches for lock files.
+  // The backend's operations on lock files. Set only if the backend is an object store in which every creator of lock
+  // files uses the invalidation log. While the mount is exclusive, KnownLockFiles then answers the searches for
+  // conflicting lock files, which saves backend requests.
   std::shared_ptr<ObjectLockSupport> logged_locks;
   CachePolicyConfig policy;
   BlockConfig blocks;
@@ -94,7 +95,8 @@ class MountCacheState {
   bool uses_cache() const { return enabled() && cacheable_; }
   // True if the cache may serve and store `path` as an object of this kind; see MountPolicy::bypasses().
   bool serves(PathView path, ObjectKind kind) const { return uses_cache() && !policy_.bypasses(path, kind); }
-  // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
+  // True if the cache may serve `path`. This is cheaper than serves(), because it omits the test for the names of lock
+  // files and of control files such as `enqueue`. Those files are never stored, so they cannot hit.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
   // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
@@ -106,10 +108,10 @@ class MountCacheState {
     if (!is_too_old && ages_.is_recent(listed_at_ns)) return true;
     return ages_.relies_on_log(path, listed_at_ns);
   }
-  // True if every entry that may answer a read may also replace the checks that an object store backend makes before a
-  // write (WriteHints).
+  // Before a write, an object store backend checks that the path is not a directory and that no ancestor is a file.
+  // Returns true if any entry that may answer a read may also answer these checks, in place of a request (WriteHints).
   bool answers_write_checks() const { return ages_.is_exclusive(); }
-  // The worst Validity that an entry may have if WriteHints is to use it.
+  // The worst Validity that an entry may have if it is to replace a check that the backend makes before a write.
   Validity worst_validity_for_writes() const {
     return answers_write_checks() ? Validity::revalidate_after_serving : Validity::valid;
   }
@@ -129,8 +131,8 @@ class MountCacheState {
   void on_served(PathView path, const CacheHit& entry) const {
     if (entry.needs_revalidation_after_serving()) check_later(path, entry.envelope.info.kind);
   }
-  // Queues a background revalidation of an entry that was used although its age requires a revalidation. With the kind
-  // `subtree`, the entry is the directory `path` in KnownDirectories.
+  // Queues a background revalidation of an entry that was used although its age requires a revalidation. The kind
+  // `subtree` means the record in KnownDirectories that `path` is a directory.
   void check_later(PathView path, ObjectKind kind) const;
   // Reports that a cached file was revalidated with the version in its parent's listing. A listing does not show
   // whether the file is still readable, so this asks BackgroundChecker to test that.
@@ -138,7 +140,7 @@ class MountCacheState {
 
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
-  void track_read(PathView path, ObjectKind kind) {  // samples the read for the hot keys
+  void track_read(PathView path, ObjectKind kind) {  // samples the read, to find the most frequently read paths
     const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
     if (reads != 0) [[unlikely]] {
       add_hot_key(path, kind, reads);

@@ -105,7 +105,7 @@ MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
 
 bool MountPolicy::always_bypasses(std::string_view name, ObjectKind kind) {
   if (is_lock_name(name)) return true;
-  // No control name has more than nine characters.
+  // No name of a control file (enqueue, size, ...) has more than nine characters, so longer names skip the comparison.
   return kind == ObjectKind::file && name.size() <= 9 && is_control_name(name);
 }
 

@@ -22,12 +22,15 @@ struct CachePolicyConfig {
   uint64_t max_listing_bytes = 8 << 20;                    // larger listings, by their encoded size, are never cached
   std::vector<std::string> cacheable_prefixes;             // only these subtrees are cached; empty = all
   std::vector<std::string> bypass_prefixes;                // these subtrees are never cached
-  std::vector<std::string> bypass_globs;                   // matched against the absolute path
+  std::vector<std::string> bypass_globs;                   // absolute paths that match are never cached
   std::vector<std::string> permission_dependent_prefixes;  // subtrees with per-caller results; never cached
-  std::vector<std::string> negative_only_prefixes;         // here only "not found" is cached, for any file name
+  // In these subtrees, only the result "not found" is cached, for any file name.
+  std::vector<std::string> negative_only_prefixes;
   std::vector<std::string> no_prefetch_prefixes;
-  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // evicted last
-  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // "not found" is cached for these
+  // Files with these names are evicted last.
+  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};
+  // For files with these names, the result "not found" is cached.
+  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};
   // How long a "not found" result (a negative entry) is cached: 100 to 1,000 ms, or 0 to cache none.
   int64_t negative_ttl_ms = 0;
 
@@ -55,7 +58,7 @@ struct CacheDecision {
   CacheClass path_class = CacheClass::bypass;
   bool may_hit = false;         // may be served from the cache or join another caller's read
   bool may_fill = false;        // the call may store its result, if that has at most `max_bytes`
-  uint64_t max_bytes = 0;       // payload limit
+  uint64_t max_bytes = 0;       // the largest file content or encoded listing that may be stored
   bool preferred = false;       // the entry is evicted last
   bool may_prefetch = false;    // may trigger prefetches
   int64_t negative_ttl_ms = 0;  // lifetime of a negative entry; 0 = none is stored
@@ -73,18 +76,19 @@ class MountPolicy {
   bool bypasses(PathView path, ObjectKind kind) const {
     return always_bypasses(path.name(), kind) || is_excluded(path);
   }
-  // The part of bypasses() that a hit needs. Lock and control files are never stored, so a hit need not test for them.
+  // True if the configured prefixes or globs exclude `path` from the cache. This is the only part of bypasses() that a
+  // hit needs, because the other files that bypass the cache, such as lock files, are never stored.
   bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
   // Returns what the call may do according to the path rules. The caller must also apply the mount's own settings, for
   // example that its cache is off or that its backend is shared with other programs.
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
-  // True if negative entries are enabled and one of the negative_only_prefixes applies to this mount.
+  // True if "not found" results are cached, and this mount has a subtree in which nothing else is cached.
   bool has_negative_only() const { return !negative_only_.empty() && config_.negative_ttl_ms != 0; }
   const CachePolicyConfig& config() const { return config_; }
 
  private:
   static bool always_bypasses(std::string_view name, ObjectKind kind);
-  // Considers only the configured prefixes and globs.
+  // Classifies `path` by the configured prefixes and globs only, and ignores special names such as those of lock files.
   CacheClass class_by_rules(PathView path) const;
   bool matches_glob(PathView path) const;
   CacheClass class_of(PathView path, ObjectKind kind) const;

@@ -3,8 +3,9 @@
 namespace ragfs {
 namespace {
 
-// OpenViking keeps its API keys and tasks in directories named `_system`. An entry there that is no longer recent is
-// revalidated before it is served, so that a revoked key does not work again after a period without reads.
+// OpenViking keeps its API keys and tasks in directories named `_system`. An entry there that is older than
+// `revalidate_ms` is always revalidated before it is served, so that a revoked key does not work again after a period
+// without reads.
 bool is_in_system_directory(PathView path) { return path.name() == "_system" || path.text().contains("/_system/"); }
 
 }  // namespace
@@ -14,7 +15,7 @@ bool AgePolicy::is_meant_exclusive() const {
          !tree_.coordinator->is_in_upgrade_period();
 }
 
-// Not inlined, because hits of recent entries do not need it.
+// Not inlined, because most hits do not call it: it is needed only for entries that are older than `revalidate_ms`.
 [[gnu::noinline]] bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
   return may_be_unchecked(time_ns) && !is_in_system_directory(path) &&
          !may_have_late_write(path, time_ns, LateEffect::direct);

@@ -16,8 +16,8 @@ class AgePolicy {
  public:
   static constexpr int64_t kMaxUncheckedNs = 24 * 3600 * kNsPerSec;
 
-  // The references must outlive this object, and `tree` must stay attached to its BackendRegistry. An entry is "recent"
-  // until its age reaches `revalidate_ns`; with 0, it stays recent forever.
+  // The references must outlive this object, and `tree` must keep its Coordinator (BackendRegistry::attach()). An entry
+  // is "recent" until its age reaches `revalidate_ns`; with 0, it stays recent forever.
   AgePolicy(const CacheClock& clock, const BackendCacheState& tree, int64_t revalidate_ns, bool exclusive)
       : clock_(clock),
         tree_(tree),
@@ -27,12 +27,14 @@ class AgePolicy {
 
   const CacheClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
-  // Returns `valid`, `revalidate_after_serving` or `revalidate_before_serving`.
+  // Decides from its age whether the entry of `path` that was read at `time_ns` needs a revalidation. Returns `valid`,
+  // `revalidate_after_serving` or `revalidate_before_serving`.
   Validity classify(PathView path, int64_t time_ns) const {
     if (is_recent(time_ns)) return needs_early_check(time_ns) ? Validity::revalidate_after_serving : Validity::valid;
     return relies_on_log(path, time_ns) ? Validity::revalidate_after_serving : Validity::revalidate_before_serving;
   }
-  // True if classify() returns `revalidate_before_serving` for every path.
+  // True if an entry that was read at `time_ns` is so old that it must be revalidated before it is served, whatever its
+  // path.
   bool is_expired(int64_t time_ns) const { return !is_recent(time_ns) && !may_be_unchecked(time_ns); }
   // True if the invalidation log is expected to show every change of `path` since `time_ns`. An entry of that time may
   // then be served before it is revalidated.
@@ -42,17 +44,18 @@ class AgePolicy {
 
   // True if only processes that use the log are expected to write the backend. False during an upgrade period.
   bool is_meant_exclusive() const;
-  // Like is_meant_exclusive(), but also false while is_suspended().
+  // True if the mount currently expects no outside changes. Unlike is_meant_exclusive(), it is false while repeated
+  // outside changes suggest that another program keeps writing the backend (is_suspended()).
   bool is_exclusive() const { return is_meant_exclusive() && !is_suspended(); }
   // True if the mount is configured as exclusive, but repeated outside changes suggest that another program keeps
   // writing its backend. The mount then behaves like a non-exclusive mount.
   bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
 
  private:
-  // While the mount is suspended, serving an entry that is older than half of `revalidate_ns` also queues a background
-  // revalidation. The reason is that each reported outside change makes all processes revalidate their entries at the
-  // same time. Without the early revalidation, these entries would all stay recent equally long, and no process would
-  // find the next change before then.
+  // While an exclusive mount keeps finding outside changes (is_suspended()), serving an entry that is older than half
+  // of `revalidate_ns` also queues a background revalidation. The reason is that each reported outside change makes all
+  // processes revalidate their entries at the same time. Without the early revalidation, these entries would all reach
+  // the age `revalidate_ns` together, and no process would find the next change before then.
   bool needs_early_check(int64_t time_ns) const {
     return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
   }

@@ -4,10 +4,11 @@
 //
 // Lifetime: the BackendRegistry creates it for the first mount of the identity, and keeps it until the CacheCore is
 // destroyed. Only the state of a process-local backend, such as memfs, may be dropped earlier, once it is unused. The
-// Coordinator exists only while the identity is attached (backend_registry.h).
+// Coordinator exists only while the identity is "attached", which normally means mounted (backend_registry.h).
 //
 // If the root directory of one client contains the root of another client, the two have separate identities and logs.
-// They then detect each other through presence locks, and revalidate their hits (ragfs/coordination).
+// They then detect each other through presence locks, by which each process announces its root directory, and
+// revalidate their hits (ragfs/coordination).
 //
 // Thread-safety: a BackendCacheState may be used from any thread. A CachePath belongs to one call.
 #pragma once
@@ -54,14 +55,16 @@ struct BackendCacheState {
     return object_id_of(KeySpace::key_hash(kind, identity_hash, path), kind);
   }
 
-  const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
-  // The seed of CachePath::absence_id(). A negative entry stores only this hash and not its path, so the seed is
-  // secret. Otherwise users could construct two paths with the same hash.
+  // A hash of the backend identity that is stable across runs. The key and the header of each entry contain it.
+  const uint64_t identity_hash;
+  // The seed of the path hash CachePath::absence_id(). The negative cache stores only that hash and not the path, so
+  // the seed is secret. Otherwise users could construct two paths with the same hash.
   const uint64_t absence_seed = random_u64();
   const bool process_local;
-  // Non-null and unchanged for as long as the identity is attached (BackendRegistry::attach()).
+  // Non-null and unchanged while a pointer from BackendRegistry::attach() exists, normally because the identity is
+  // mounted.
   std::shared_ptr<Coordinator> coordinator;
-  std::atomic<bool> shared{false};  // some mount has IdentityUse::shared
+  std::atomic<bool> shared{false};  // true if a mount has declared that other programs write the backend too
   std::atomic<bool> cached{false};  // some mount has started with the cache enabled
   // Serializes the conflicting mutations of this process, so that each write can store its content in the cache
   // (mutation.h). These locks are internal to the cache and independent of the users' path locks.
@@ -71,7 +74,7 @@ struct BackendCacheState {
 };
 
 // A path within a backend, for the duration of one file system call. The text of the path must outlive this object. All
-// methods require that the backend identity is attached.
+// methods require that the backend identity has a Coordinator, as it does while it is mounted.
 class CachePath {
  public:
   // Creates a path that belongs to no mount. It can compare stamps with the log, but cannot be used to look up entries.
@@ -92,8 +95,8 @@ class CachePath {
   }
   // True if make_current() had to wait for a read of the epoch record, the record in the backend that names the log.
   bool waited_for_lease() const { return renewal_ && renewal_->waited; }
-  // Copies the result of make_current() from `other`, so that the leases are not renewed again. `other` must belong to
-  // the same file system call and backend identity.
+  // Copies from `other` whether its make_current() has brought the view of the log up to date, so that this path does
+  // not renew the leases again. `other` must belong to the same file system call and backend identity.
   void make_current_like(const CachePath& other) const { renewal_ = other.renewal_; }
   const LogView& view() const { return backend->coordinator->view(); }
 
@@ -101,14 +104,15 @@ class CachePath {
   // has one record of the last change for each file, listing and subtree, and the methods differ in the records that
   // they use.
   //
-  // Uses only the record of the object of this `kind` at the path.
+  // check_own() uses only the record of the object of this `kind` at the path.
   Validity check_own(ObjectKind kind, Stamp stamp) const { return view().check(backend->object_id(path, kind), stamp); }
-  // Uses the records of the subtrees at and above the path.
+  // Compares `stamp` with the last logged changes of the subtrees at and above the path.
   Validity check_subtrees(Stamp stamp) const;
-  // Uses all records that cover one entry: those of check_own() and of check_subtrees().
+  // Compares `stamp` with all logged changes that invalidate one entry: those of the object of this `kind` at the path,
+  // and those of the subtrees at and above the path.
   Validity check_entry(ObjectKind kind, Stamp stamp) const;
-  // Uses the records of the file, of the listing and of the subtrees. This is for results such as not_found, which
-  // change when the path becomes either a file or a directory.
+  // Compares `stamp` with the logged changes of the path as a file, as a listing, and of the subtrees at and above it.
+  // This is for results such as not_found, which change when the path becomes either a file or a directory.
   Validity check_path(Stamp stamp) const;
 
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }

@@ -23,14 +23,15 @@ class BackendRegistry {
   explicit BackendRegistry(const Clock& clock) : clock_(clock) {}
 
   // Returns the state of `identity` with a Coordinator, and joins its invalidation log if necessary. The identity stays
-  // attached for as long as the returned pointer exists. That pointer must not outlive the registry.
+  // "attached", that is, keeps its Coordinator, for as long as the returned pointer exists. That pointer must not
+  // outlive the registry.
   std::shared_ptr<BackendCacheState> attach(std::string_view identity, const IdentityUse& use);
-  // Returns the attached identities. Each returned pointer keeps its identity attached, and must not outlive the
-  // registry.
+  // Returns the identities that have a Coordinator, normally because they are mounted. Each returned pointer keeps that
+  // Coordinator alive, and must not outlive the registry.
   std::vector<std::shared_ptr<BackendCacheState>> attached();
 
-  // get() and all() do not attach an identity, so their results may have no Coordinator. get() registers the identity
-  // if it is new.
+  // Unlike attach(), get() and all() do not create a Coordinator or keep it alive, so their results may have none.
+  // get() registers the identity if it is new.
   std::shared_ptr<BackendCacheState> get(std::string_view identity, bool process_local = false);
   std::vector<std::shared_ptr<BackendCacheState>> all() const;
 

@@ -34,7 +34,7 @@ class CacheClock {
     const bool in_future = filled_at_ns > now + kClockStepSlackNs && rule_enabled(Rule::kFutureExpired);
     return in_future ? kUnknownAge : now - filled_at_ns;
   }
-  // Equals `age_ns(filled_at_ns) >= limit_ns`. Every hit calls it, so it tries the cheaper coarse clock first.
+  // True if the entry's age is at least `limit_ns`. Every hit calls it, so it tries the cheaper coarse clock first.
   bool has_age(int64_t filled_at_ns, int64_t limit_ns) const {
     const int64_t rough_age_ns = wall_offset_ns_ + coarse_.monotonic_ns() - filled_at_ns;
     if (rough_age_ns >= -kCoarseLagNs && rough_age_ns < limit_ns - kCoarseLagNs) return false;

@@ -27,14 +27,15 @@ CacheCounter rejection_counter(const CachePath& at, const CacheHit& entry) {
   }
 }
 
-// Returns the result of CachePath::check_subtrees(). Skips that work if no subtree has changed since `object` last
-// passed the test.
+// Tests whether a subtree at or above the path has changed since `stamp` (CachePath::check_subtrees()). Skips that work
+// if no subtree at all has changed since the cached entry `object` last passed the test.
 inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Bytes& object) {
   std::atomic<uint64_t>* const validated_at = object.user_data();
   if (validated_at == nullptr) return at.check_subtrees(stamp);
   const uint64_t checked_through = std::max(stamp.position, validated_at->load(std::memory_order_acquire));
   if (!at.view().subtrees_changed_since({stamp.epoch, checked_through})) return Validity::valid;
-  // Take the position before reading the subtrees' records, so that the records include every change up to it.
+  // Take the log position before looking up the subtrees' last changes, so that the result includes every change up to
+  // that position.
   const Stamp now = at.view().now();
   const Validity above = at.check_subtrees(stamp);
   if (above == Validity::valid && now.epoch == stamp.epoch) {
@@ -43,7 +44,7 @@ inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Byte
   return above;
 }
 
-// Each of `from` and `to` is a PeekedHeader or an EnvelopeInfo.
+// Copies an entry's stamp and fill time between two decoded headers. Each is a PeekedHeader or an EnvelopeInfo.
 void copy_stamp_and_age(const auto& from, auto& to) {
   to.epoch = from.epoch;
   to.stamp = from.stamp;
@@ -56,7 +57,8 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
 
 // Tells the scanner about an entry that needs a revalidation, if the neighboring entries probably need one too. That is
 // the case if the cause is the entry's age, its epoch, or a stamp below the view's floor. Causes that concern only this
-// path are not reported: a mark for the path, a record that the view has evicted, or a shorter age limit for the path.
+// path are not reported: a mark for the path, the view's eviction of the path's last change, or a shorter age limit for
+// the path.
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
@@ -67,8 +69,9 @@ void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (is_shared_reason) at.scanner->report(at.path, info.kind, ScanListener::Event::needs_revalidation);
 }
 
-// True if the result from the near cache is final, so that the provider need not be asked. An entry that the log cannot
-// confirm is not final, because the provider may have a newer entry.
+// True if the result from the near cache (the local copies of a remote provider's entries) is final, so that the
+// provider need not be asked. An entry that the log cannot confirm is not final, because the provider may have a newer
+// entry.
 bool settles_lookup(const LookupResult& near) {
   return near.hit || (near.unconfirmed && near.unconfirmed->validity == Validity::revalidate_before_serving);
 }
@@ -87,8 +90,9 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
-  // Also look for a confirmation of a listing that the log reports as changed. In an object store, a write invalidates
-  // the listings of all its ancestors, although most of those listings stay the same.
+  // Even if the log reports a listing as changed, look for a confirmation, a record that the listing's version was
+  // found to be current later. In an object store, a write invalidates the listings of all its ancestors, although most
+  // of those listings stay the same.
   const bool may_confirm =
       validity == Validity::revalidate_after_serving || needs_revalidation(validity) ||
       (validity == Validity::changed && entry.info.kind == ObjectKind::listing && !has_changed_subtree(at, entry.info));
@@ -107,7 +111,8 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
     return confirmed;
   }
   // If the entry is of another epoch, its stamp cannot be compared with the log, so the entry is only `unconfirmed`.
-  // The confirmation's stamp can be compared, and may show that the object has changed. Return that result then.
+  // The stamp at which the backend last confirmed the entry's version can be compared, and may show that the object has
+  // changed. Return that result then.
   return validity == Validity::unconfirmed && !needs_revalidation(confirmed) ? confirmed : validity;
 }
 
@@ -135,9 +140,9 @@ void CacheReader::drop_damaged(const CacheKey& key, Tier tier, Deadline deadline
 
 // --- Non-blocking lookups ---
 
-// Gets the entry by the hash of its key, without building the key. That is safe because the envelope contains the kind,
-// identity and path, which are compared here. An entry with an expiry time is treated as a miss and left to lookup().
-// Rejected entries are not counted here, because lookup() counts them.
+// Gets the entry by the hash of its key, without building the key. That is safe because the entry's header contains the
+// kind, identity and path, which are compared here. An entry with an expiry time is treated as a miss and left to
+// lookup(). Rejected entries are not counted here, because lookup() counts them.
 bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header,
                            Validity& validity) {
   if (!tiers_.has_memory_tier() || !at.try_make_current()) return false;
@@ -248,7 +253,8 @@ LookupResult CacheReader::accept_from_provider(const Query& query, GetResult fet
   return result;
 }
 
-// The envelope is copied unchanged, so the copy has the stamp and the expiry time of the provider's entry.
+// Copies a provider's entry to the near cache in this process's memory. The bytes are copied unchanged, so the copy has
+// the same stamp and expiry time.
 void CacheReader::copy_to_near(const Query& query, const CacheHit& hit) {
   RAGFS_PAUSE_POINT("near.before_copy");
   const EnvelopeInfo& info = hit.envelope.info;

@@ -41,14 +41,15 @@ struct LookupResult {
 // it copies them, but the lookup does not count as a use and the copies are the first to be evicted.
 enum class NearCopy : uint8_t { no, yes, prefetch };
 
-// Where a lookup searches.
+// Whether a lookup searches only this process's memory, or may also ask the provider.
 enum class Reach : uint8_t { memory, provider };
 
 class CacheReader {
  public:
   CacheReader(const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters);
 
-  // Looks in the near cache, then in the provider. A provider error counts as a miss.
+  // Looks in the near cache (local copies of a remote provider's entries), then in the provider. A provider error
+  // counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
   // One result per key, in one round trip to the provider. All keys must belong to one identity.
   std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
@@ -57,7 +58,7 @@ class CacheReader {
   // try_lookup() and try_payload() look only in this process's memory and never block. If they miss, lookup() may still
   // find the entry.
   std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
-  // Like try_lookup(), but returns only the payload and does not decode the envelope. Sets `validity` on a hit.
+  // Like try_lookup(), but returns only the entry's content and does not decode its metadata. Sets `validity` on a hit.
   std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, Validity& validity);
   bool has_memory_tier() const { return tiers_.has_memory_tier(); }
   // Call this after a non-blocking lookup has missed. Returns true if lookup() would certainly miss too. That requires
@@ -78,7 +79,7 @@ class CacheReader {
     ObjectKind kind;
     CacheKey key;
     Deadline deadline;
-    bool is_current;  // the result of CachePath::make_current()
+    bool is_current;  // true if the view of the log is up to date for this call
     NearCopy near_copy;
   };
 
@@ -90,17 +91,19 @@ class CacheReader {
   // stored (confirmations.h), this gives `entry` the stamp and the age of that confirmation. Returns the new validity.
   // The copy in the provider is not changed.
   Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const;
-  // Like apply_confirmation(), but updates the `header` that try_find() uses.
+  // Gives `header` a newer stamp and age if the backend has confirmed the entry's version since the entry was stored,
+  // and returns the new validity. This is apply_confirmation() for non-blocking lookups.
   Validity try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;
 
-  // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
+  // The non-blocking lookup behind try_lookup() and try_payload(). On a hit, `object` holds the entry's header and
+  // content.
   bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header, Validity& validity);
 
   Query make_query(const CachePath& at, ObjectKind kind, Deadline deadline, NearCopy near_copy) const;
   LookupResult lookup_near(const Query& query);
-  // Validates the provider's response, and copies a valid entry to the near cache.
+  // Validates the provider's response, and copies a valid entry to the near cache in this process's memory, if any.
   LookupResult accept_from_provider(const Query& query, GetResult fetched);
-  // Decodes and validates the result of a get. Empty unless it is an intact entry.
+  // Decodes and validates the bytes that a get has returned. Returns nullopt if the entry is missing or damaged.
   std::optional<CacheHit> decode(const Query& query, Tier tier, GetResult fetched);
   // Like decode(), but also counts a rejected entry, and tells the scanner about an entry that needs a revalidation.
   LookupResult evaluate(const Query& query, Tier tier, GetResult fetched);
@@ -111,7 +114,7 @@ class CacheReader {
 
   const CacheClock& clock_;
   CacheTiers& tiers_;
-  NearTier* const near_;  // owned by tiers_; may be nullptr
+  NearTier* const near_;  // local copies of a remote provider's entries; owned by tiers_; may be nullptr
   NegativeCache& negatives_;
   CacheCounters& counters_;
 };

@@ -33,8 +33,8 @@ Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline de
   ++purges_;
   const std::array<std::string, 3> prefixes = keys_.account_prefixes(account);
   Result<uint64_t> erased = provider_.erase_prefixes(prefixes, deadline);
-  // Purge the near cache even if the provider has failed. Purge it after the provider, because readers could otherwise
-  // copy the provider's entries into it again.
+  // Purge the near cache, this process's copies of the provider's entries, even if the provider has failed. Purge it
+  // after the provider, because readers could otherwise copy the provider's entries into it again.
   if (near_) near_->erase_if([&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); });
   return erased;
 }
@@ -58,7 +58,8 @@ void CacheTiers::erase_blocks(const CacheKey& file, Deadline deadline) {
 
 bool CacheTiers::erase_file(const CachePath& at, Deadline deadline) {
   const CacheKey file = key(at, ObjectKind::file);
-  // Delete from the provider first. Otherwise a reader could copy the provider's entry into the near cache again.
+  // Delete from the provider first. Otherwise a reader could copy the provider's entry into this process's memory (the
+  // near cache) again.
   const bool is_erased = provider_.erase(file, deadline).has_value();
   if (near_ != nullptr) near_->erase(file);
   return is_erased;

@@ -21,7 +21,7 @@ namespace ragfs {
 
 class CacheTiers {
  public:
-  // `near`: the memory of the near cache, or nullptr.
+  // `near` stores the near cache, the local copies of a remote provider's entries. It is nullptr if there is none.
   CacheTiers(std::string_view name_space, std::shared_ptr<CacheProvider> provider, const GuardConfig& guard,
              std::shared_ptr<CacheProvider> near);
 
@@ -32,7 +32,7 @@ class CacheTiers {
   CacheKey key(const CachePath& at, ObjectKind kind) const {
     return keys_.key(kind, at.backend->identity_hash, at.path);
   }
-  // Equals key().hash() and is four times faster.
+  // Returns the hash of the entry's key. The result equals key().hash(), but is computed four times faster.
   uint64_t key_hash(const CachePath& at, ObjectKind kind) const {
     return keys_.key_hash(kind, at.backend->identity_hash, at.path);
   }
@@ -48,21 +48,24 @@ class CacheTiers {
     return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
   }
 
-  // Stores an entry in the near cache, if there is one. Does nothing if the stamp is empty, which means that the fill
-  // had no usable log. Such an entry is revalidated on every read, and without a usable log CacheReader skips the near
-  // cache.
+  // Stores an entry in the near cache (this process's copies of a remote provider's entries), if there is one. Does
+  // nothing if the stamp is empty, which means that the fill had no usable log. Such an entry is revalidated on every
+  // read, and without a usable log CacheReader skips the near cache.
   void put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
-  // Deletes the entry of a file from both tiers. Returns false if the provider may still have it.
+  // Deletes the entry of a file from the provider and from the near cache in this process's memory. Returns false if
+  // the provider may still have it.
   bool erase_file(const CachePath& at, Deadline deadline);
-  // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
+  // Deletes all entries of an account (the first component of their paths) and returns their number. Errors:
+  // not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
   uint64_t purges() const { return purges_.load(); }  // the number of purge_account() calls that have begun
 
   // Records that the cache may hold blocks of the large file `file` with an index below `end`. erase_blocks() uses this
   // record, so that it makes no provider call for a file without blocks.
   void note_blocks(const CacheKey& file, uint64_t end);
-  // Deletes the recorded blocks of a file, at most kMaxErasedBlocks. Best effort: it only frees space.
+  // Deletes up to kMaxErasedBlocks of the blocks that note_blocks() has recorded for a large file. Errors are ignored,
+  // because this only frees space.
   void erase_blocks(const CacheKey& file, Deadline deadline);
 
  private:

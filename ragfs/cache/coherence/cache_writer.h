@@ -19,15 +19,16 @@
 
 namespace ragfs {
 
-// Returns the envelope fields of an entry. The result points into `at` and `meta`, which must outlive it.
+// Returns the metadata for the header of an entry. The result points into `at` and `meta`, which must outlive it.
 EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
                             const CacheClock& clock);
 
 // What a mutation returns if the cache cannot be updated. Reads stay coherent in both modes.
 enum class FailureMode : uint8_t {
-  bypass,  // The mutation succeeds.
-  // The mutation fails with cache_not_updated, although it has changed the backend. While the provider's circuit
-  // breaker is open, it fails with unavailable instead, and does not change the backend.
+  // The mutation succeeds even if the provider cannot be updated.
+  bypass,
+  // If the provider cannot be updated, the mutation fails with cache_not_updated, although it has changed the backend.
+  // While the provider's circuit breaker is open, it fails with unavailable instead, and does not change the backend.
   strict,
 };
 
@@ -46,14 +47,15 @@ class CacheWriter {
               CacheCounters& counters)
       : failure_mode_(failure_mode), clock_(clock), tiers_(tiers), worker_(worker), counters_(counters) {}
 
-  // Call this before changing the backend. In strict mode, it rejects a mutation whose update of the cache would fail.
+  // Call this before changing the backend. With FailureMode::strict, it rejects a mutation whose update of the cache
+  // would fail.
   // Errors: unavailable, in strict mode while the circuit breaker is open.
   Result<void> check_available();
   // Call this before closing the provider. Later mutations no longer call the provider, so it cannot make them fail.
   void stop() { stopped_.store(true); }
-  // Stores `values` and deletes the other entries that `plan` affects. `commit` is the stamp of the mutation's commit;
-  // its epoch is 0 if the commit did not reach a log. Several values are stored atomically if the provider supports
-  // that. Errors: cache_not_updated, in strict mode.
+  // Stores `values` and deletes the other entries that `plan` invalidates. `commit` is the stamp of the mutation's
+  // commit; its epoch is 0 if the commit did not reach a log. Several values are stored atomically if the provider
+  // supports that. Errors: cache_not_updated, in strict mode.
   Result<void> publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values, Deadline deadline);
 
  private:
@@ -62,11 +64,12 @@ class CacheWriter {
     const MutationPlan& plan;
     Stamp commit;
     Deadline deadline;
-    std::vector<CacheKey> outdated;  // the affected entries that no put has replaced
+    std::vector<CacheKey> outdated;  // the keys of the invalidated entries that must still be deleted
     bool failed = false;             // a put or delete was not confirmed
   };
 
-  // The result points into `header`, which receives the envelope's bytes before the payload.
+  // Builds the provider's put for a written file. The entry's encoded header is written to `header`, and the result
+  // points into that string.
   PutItem encode(const Update& update, const NewValue& value, std::string& header) const;
   void put(Update& update, std::span<const NewValue> values);
   void erase_outdated(Update& update);

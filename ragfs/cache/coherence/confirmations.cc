@@ -1,10 +1,10 @@
-// The confirmations are stored in a hash table with linear probing. A slot's checksum covers the slot's other fields,
-// the confirmed version and the epoch. A reader computes the checksum for the version and epoch that it wants. A single
-// comparison therefore rejects another version, another epoch, and a slot that is being overwritten, so readers need no
-// lock.
+// A confirmation records that the backend has reported a certain version of an object. The confirmations are stored in
+// a hash table with linear probing. A slot's checksum covers the slot's other fields, the confirmed version and the
+// epoch. A reader computes the checksum for the version and epoch that it wants. A single comparison therefore rejects
+// another version, another epoch, and a slot that is being overwritten, so readers need no lock.
 // When the table grows, the previous table stays mapped, because readers may still be using it. Its memory is released,
 // so these readers find empty slots.
-// For a bulk confirmation, only the checksum is stored.
+// For a "bulk" confirmation, which comes from a scan of the whole tree, only the checksum is stored.
 #include "ragfs/cache/coherence/confirmations.h"
 
 #include <sys/mman.h>
@@ -19,7 +19,8 @@ namespace {
 constexpr int64_t kRacyNs = 2'000'000'000;
 constexpr size_t kMaxSlotProbes = 32;
 constexpr uint64_t kSlotUsedFlag = 1;
-// Used in place of an ObjectKind, for a slot that records that proves_content() returned true for a racy entry.
+// Used in place of an ObjectKind in the key of a special slot. That slot records that the backend has verified the
+// content of an entry whose version alone is no proof, because it was cached right after a change (is_racy()).
 constexpr uint64_t kContentProof = 0x100;
 
 // Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.

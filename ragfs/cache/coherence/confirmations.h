@@ -37,10 +37,12 @@ bool is_racy(const EnvelopeInfo& entry);
 class Confirmations {
  public:
   static constexpr size_t kMaxSlots = size_t{1} << 22;
-  // A confirmation of the kind `subtree` with this version says that the path is a directory, and not also a file.
+  // A pseudo-version for directories. Recording it for a path, with the kind `subtree`, says that the backend has shown
+  // the path to be a directory, and not also a file.
   static constexpr uint64_t kIsDirectory = 1;
 
-  // The references must outlive this object. Confirmations expire as `ages` says.
+  // The references must outlive this object. A recorded version expires at the age at which `ages` would no longer
+  // serve an entry without revalidating it first.
   Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots);
   ~Confirmations();
   Confirmations(const Confirmations&) = delete;
@@ -48,20 +50,24 @@ class Confirmations {
 
   bool empty() const { return table_count_.load(std::memory_order_relaxed) == 0 && bulk_.empty(); }
 
-  // The result of add(). `used` means that find() has returned the confirmation that was replaced.
+  // The result of add(). `no_space`: nothing was recorded. `used`: the new record has replaced an older one of the same
+  // object, which an earlier find() had returned. `unused`: any other success.
   enum class Added : uint8_t { no_space, unused, used };
-  // Replaces the object's confirmation. `version_hash` is hash64() of its version.
+  // Records that the backend read that began at `start` has found a version of the object. This replaces the object's
+  // previous record. `version_hash` is hash64() of the version.
   Added add(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
-  // Discards the bulk confirmations, and makes `start` the stamp and time of all later ones. These must come from
-  // backend reads that begin after `start`.
+  // Call this before a scan of the whole tree begins. Discards the versions that add_bulk() has recorded, and makes
+  // `start` the stamp and time of those that it records later. These must come from backend reads that begin after
+  // `start`.
   void reset_bulk(const ReadStart& start);
-  // Returns false if there is no space.
+  // Records a version that a scan of the whole tree has found. Returns false if there is no space.
   bool add_bulk(const CachePath& at, ObjectKind kind, uint64_t version_hash);
   // Returns the start of the backend read that most recently confirmed this version, if that confirmation has not
   // expired and is of the current epoch. The caller must validate its stamp against the log, as for an entry.
   std::optional<ReadStart> find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const;
-  // Like find(), for the version of `entry`. If is_racy(entry), the backend must also prove that the content belongs to
-  // that version, which may hash the content. The proof is remembered, which briefly takes a lock.
+  // Like find(), for the version of `entry`. If the file was cached so soon after a change that its version is no proof
+  // (is_racy()), the backend must also prove that the content belongs to that version, which may hash the content. The
+  // proof is remembered, which briefly takes a lock.
   std::optional<ReadStart> find_for(const CachePath& at, const DecodedEnvelope& entry);
 
  private:

@@ -13,9 +13,9 @@
 namespace ragfs {
 namespace {
 
-// True if a sweep should delete the entry. The view of the log cannot tell whether an entry of another epoch has
-// changed, and without a log it cannot tell that for any entry. Such entries are deleted only if they lie in one of the
-// `removed` subtrees.
+// True if a sweep, the search of the provider for invalid entries, should delete the entry. The view of the log cannot
+// tell whether an entry of another epoch has changed, and without a log it cannot tell that for any entry. Such entries
+// are deleted only if they lie in one of the `removed` subtrees.
 bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unordered_set<ObjectId>& removed) {
   if (entry.kind == ObjectKind::subtree) return true;  // Version 0.6 stored such entries, and nothing reads them.
   const Validity validity = at.check_entry(entry.kind, stamp_of(entry));
@@ -40,7 +40,8 @@ InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const C
 
 Deadline InvalidationWorker::run() {
   while (std::optional<Retry> retry = take_due_retry()) attempt(*retry);
-  if (is_sweep_due()) (void)sweep();  // After an error, the removed subtrees stay queued for the next sweep.
+  // Delete the invalid entries of removed subtrees. After an error, these subtrees stay queued for the next attempt.
+  if (is_sweep_due()) (void)sweep();
   const MutexLock lock(mutex_);
   if (retries_.empty() && unswept_.empty()) return Deadline::never();
   // Wait for at most one second of real time, and then look at clock_ again. In a test, clock_ may stand still or jump.
@@ -128,7 +129,8 @@ Result<uint64_t> InvalidationWorker::sweep() {
   for (const ObjectId subtree : removed) {
     if (unswept_.size() < config_.max_pending) unswept_.insert(subtree);
   }
-  // Retry the sweep after a second. An immediate retry would be a busy loop for as long as the provider fails.
+  // Retry the sweep (the search for invalid entries) after a second. An immediate retry would be a busy loop for as
+  // long as the provider fails.
   (void)task_.wake_at(Deadline::in_ns(kNsPerSec));
   return erased;
 }

@@ -28,10 +28,12 @@ struct InvalidationConfig {
   size_t max_pending = 65'536;  // deletes that wait for a retry; further ones are dropped
   int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
   int64_t retry_max_ms = 5'000;
-  // If removed directories are queued, a sweep starts this long after the start of the previous sweep. With 0, a sweep
-  // starts only when `sweep_records` is reached.
+  // A sweep searches the provider for invalid entries and deletes them. If removed directories are queued, a sweep
+  // starts this long after the start of the previous one. With 0, it starts only when `sweep_records` directories are
+  // queued.
   int64_t sweep_interval_ms = 30'000;
-  size_t sweep_records = 4'096;  // a sweep starts at once when this many removed directories are queued
+  // When this many removed directories are queued, the search for their invalid entries starts at once.
+  size_t sweep_records = 4'096;
 };
 
 class InvalidationWorker {
@@ -42,7 +44,8 @@ class InvalidationWorker {
 
   // Retries the delete of `key` in the background, with exponential backoff, until the provider confirms it.
   void retry_delete(const CacheKey& key);
-  // Schedules a sweep for a subtree that this process has removed or replaced.
+  // Schedules a background search that deletes the cached entries of a subtree that this process has removed or
+  // replaced.
   void sweep_later(ObjectId subtree);
 
   // Waits until no delete is pending. Returns false at the deadline.
@@ -75,9 +78,10 @@ class InvalidationWorker {
   std::atomic<size_t> pending_{0};
   Mutex mutex_;
   CondVar idle_;
-  std::multimap<int64_t, Retry> retries_ RAGFS_GUARDED_BY(mutex_);  // by their monotonic due time
+  // The failed deletes, keyed by the monotonic time of their next attempt.
+  std::multimap<int64_t, Retry> retries_ RAGFS_GUARDED_BY(mutex_);
   Subtrees unswept_ RAGFS_GUARDED_BY(mutex_);
-  int64_t swept_ns_ RAGFS_GUARDED_BY(mutex_);  // the start of the last sweep
+  int64_t swept_ns_ RAGFS_GUARDED_BY(mutex_);  // when the last search for invalid entries began
   // If the task's thread cannot be started, the queued work waits. The next retry_delete() or sweep_later() tries to
   // start the thread again.
   PeriodicTask task_{"ragfs-cleanup", [this] { return run(); }};

@@ -86,8 +86,8 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
   step_ = Step::published;
   RAGFS_PAUSE_POINT("mutation.before_publish");
   const Stamp stamp = committed_ ? committed_->stamp : Stamp();
-  // Epoch 0 means that there is no log. The values may then be stored even if another write has replaced them, because
-  // every hit is revalidated.
+  // Epoch 0 means that there is no log. The written contents may then be cached even if another write has replaced
+  // them, because every hit is revalidated.
   const bool may_store = committed_ && (committed_->may_store || stamp.epoch == 0);
   if (!may_store) values = {};
   const Result<void> published = writer_.publish(plan_, stamp, values, deadline);

@@ -33,7 +33,9 @@ class Mutation {
     // True if the backend call timed out and the backend may still apply it. The intent for the affected objects then
     // stays open for the backend's FileSystemTraits::late_apply_bound_ms.
     bool may_apply_late = false;
-    IntentLock::Wait late_request_wait = IntentLock::Wait::by_caller;  // see wait_for_late_requests()
+    // Says who waits until an unanswered request can no longer reach the backend: this mutation before it returns
+    // (`by_caller`), or the process later, for example before it exits (`deferred`).
+    IntentLock::Wait late_request_wait = IntentLock::Wait::by_caller;
   };
 
   Mutation(MutationGate& gate, CacheWriter& writer, MutationPlan plan)
@@ -42,19 +44,22 @@ class Mutation {
   Mutation& operator=(const Mutation&) = delete;
   ~Mutation();
 
-  // Takes the plan's locks. Errors: timeout, would_block (too many waiters), unavailable (strict mode).
+  // Takes this process's internal locks on the paths of the mutation. Errors: timeout, would_block (too many waiters),
+  // unavailable (with FailureMode::strict, if the provider is down).
   Result<void> lock(Deadline deadline);
-  // Appends the intent to the invalidation log, so that no process serves or stores the affected objects until
-  // commit(). `stores_values` must be true if the caller may pass values to publish().
+  // Appends the intent to the invalidation log, so that no process serves or stores the entries that the mutation
+  // affects until commit(). `stores_values` must be true if the caller may pass the contents of written files to
+  // publish().
   // Errors: timeout, unavailable, lock_conflict. After an error, the caller must not call the backend.
   Result<void> begin(bool stores_values, Deadline deadline);
-  // Returns the value for Context::locks.intent, which is valid between begin() and commit(). It is nullptr unless the
-  // backend is an object store.
+  // Returns the lock that the intent acts as, which the backend receives in Context::locks.intent. It is valid between
+  // begin() and commit(), and is nullptr unless the backend is an object store.
   IntentLock* intent_lock() const { return intent_lock_.get(); }
   // Adds the subtree at `directory` and the listings above it to the commit. It is for changes that only the backend
   // call reveals, such as a write through a symlink.
   void discover(PathView directory);
-  // Invalidates the affected objects. Required even if the backend call failed, because it may have changed something.
+  // Appends the commit to the log, which invalidates the entries that the mutation affects. Required even if the
+  // backend call failed, because it may have changed something.
   void commit(Outcome outcome);
   // Call this after commit(). Returns the stamp of the commit if the affected files are certainly still as this
   // mutation left them: no other mutation of these files or of an enclosing subtree can have come after our backend
@@ -70,7 +75,7 @@ class Mutation {
   // Call this after commit(). A request of this mutation that got no reply may still reach the backend and undo a later
   // mutation. Waits until that is no longer possible, for up to 12 s. Errors: timeout.
   Result<void> wait_for_late_requests(Deadline deadline) const;
-  // Makes wait_for_late_requests() wait at least until `end`.
+  // Makes wait_for_late_requests(), the wait for unanswered backend requests, last at least until `end`.
   void extend_wait(Deadline end) {
     if (end.at_monotonic_ns() > settled_.at_monotonic_ns()) settled_ = end;
   }
@@ -78,14 +83,16 @@ class Mutation {
  private:
   enum class Step : uint8_t { planned, locked, begun, committed, published };
 
-  Step step_ = Step::planned;  // the last completed one
+  Step step_ = Step::planned;  // the last step that this mutation has completed
   const MutationGate::Pass pass_;
   CacheWriter& writer_;
   const MutationPlan plan_;
   std::optional<PathLockTable::Held> lock_;
   std::optional<Coordinator::Intent> intent_;  // between begin() and commit()
   std::unique_ptr<IntentLock> intent_lock_;
-  Deadline settled_ = Deadline::at_ns(0);  // see IntentLock::guard_late_requests()
+  // The earliest time at which the mutation may report success. It is in the future only if an unanswered request could
+  // still undo a later mutation.
+  Deadline settled_ = Deadline::at_ns(0);
   std::vector<ObjectId> discovered_;
   Result<Coordinator::Committed> committed_;
 };

@@ -77,7 +77,8 @@ bool MutationPlan::is_lock_file(PathView path) const {
 size_t MutationPlan::kept_listing_levels() const {
   if (!traits_.has_prefix_directories()) return 0;
   const PathView top = common_ancestor();
-  // If the mutation may remove `top`, do not keep its parent's listing, which would still hold the removed name.
+  // `top` is the deepest path that contains all changes. If the mutation may remove it, do not keep its parent's cached
+  // listing, which would still hold the removed name.
   const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
   if (may_remove_top && !top.is_root() && !is_lock_file(top)) return top.depth() - 1;
   return top.depth();
@@ -88,8 +89,9 @@ std::vector<ObjectId> MutationPlan::chain() const {
   std::vector<ObjectId> ids;
   PathView dir = common_ancestor();
   if (!dir.is_root() && affects(dir, ObjectKind::file)) {
-    // The mutation changes `dir` itself, so the chain continues at the parent. If `dir` is an ordinary file, no marker
-    // precedes the parent's listing, which means that this listing may have changed in any way.
+    // The mutation changes `dir` itself, so the list of the enclosing directories' listings continues at its parent. A
+    // ChainMarker in that list tells readers how the listings after it may change. If `dir` is an ordinary file, no
+    // marker precedes the parent's listing, which means that this listing may have changed in any way.
     if (is_lock_file(dir)) {
       ids = {std::to_underlying(ChainMarker::child_is_unlisted)};
     } else if (affects(dir, ObjectKind::listing)) {
@@ -111,7 +113,8 @@ std::vector<ObjectId> MutationPlan::log_objects() const {
   std::vector<ObjectId> ids = unordered_log_objects();
   if (!traits_.has_prefix_directories()) return ids;
   const std::vector<ObjectId> tail = chain();
-  // Omit the chain if it does not fit. It only saves backend requests, and correctness does not depend on it.
+  // Omit `tail`, which describes how each ancestor's listing may change, if it does not fit into the log item. It only
+  // saves backend requests, and correctness does not depend on it.
   if (ids.size() + tail.size() > kMaxLogObjects) return ids;
   std::erase_if(ids, [&](ObjectId id) { return std::ranges::find(tail, id) != tail.end(); });
   ids.insert(ids.end(), tail.begin(), tail.end());

@@ -28,14 +28,14 @@ class MutationPlan {
   MutationPlan(BackendCacheState& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
-  // The next three methods also affect the listing of the parent of `path`. If the backend has POSIX directories, they
-  // affect the grandparent's listing too, because it shows the parent's times. If the backend's directories are
-  // implicit or unspecified, they call affect_ancestors().
-  void affect_file(PathView path);     // the file entry of `path`, which is or becomes a file
-  void affect_path(PathView path);     // the file entry and the listing of `path`, which may be a directory
-  void affect_subtree(PathView path);  // like affect_path(), plus all entries below `path`
-  // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
-  // last file in a backend with implicit directories.
+  // To "affect" an entry is to have the mutation invalidate it. The next three methods also affect the listing of the
+  // parent of `path`. If the backend has POSIX directories, they affect the grandparent's listing too, because it shows
+  // the parent's times. If the backend's directories are implicit or unspecified, they call affect_ancestors().
+  void affect_file(PathView path);     // invalidates the file entry of `path`, which is or becomes a file
+  void affect_path(PathView path);     // invalidates the file entry and the listing of `path`, which may be a directory
+  void affect_subtree(PathView path);  // invalidates all entries at and below `path`
+  // Makes the mutation invalidate the listings of all ancestors of `path`. Ancestors may be created by the operation,
+  // or disappear with their last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
   // Declares that the cache probably holds entries in the affected subtree at `path`, so that InvalidationWorker
   // deletes them later. The commit invalidates these entries even without this call, so the caller may base the call on
@@ -48,14 +48,15 @@ class MutationPlan {
   const FileSystemTraits& traits() const { return traits_; }
   const std::vector<PathLockRequest>& locks() const { return locks_; }
   std::span<const AffectedObject> objects() const { return objects_; }
-  std::span<const PathView> directories() const { return directories_; }  // from expect_entries_below()
+  // The directories whose cached entries InvalidationWorker should delete later; see expect_entries_below().
+  std::span<const PathView> directories() const { return directories_; }
 
   // Returns the objects that the intent and the commit name in the log. There are at most kMaxLogObjects, and together
   // they cover all affected objects. In an object store, the list ends with a "chain", which describes how each
   // ancestor's listing may change (listing_history.h).
   std::vector<ObjectId> log_objects() const;
-  // Returns a depth. The affected listings of directories with a smaller depth are probably unchanged. CacheWriter does
-  // not delete them, so that recheck_listing() can find and reuse them.
+  // Returns the number of directory levels, counted from the root, whose listings the mutation invalidates but probably
+  // does not change. CacheWriter does not delete these listings, so that recheck_listing() can verify and reuse them.
   size_t kept_listing_levels() const;
   // Returns the affected files and the subtrees at and above them. If a concurrent mutation names one of these objects,
   // the log does not show which mutation reached the backend last, so the written content must not be cached.
@@ -69,7 +70,8 @@ class MutationPlan {
   bool affects(PathView path, ObjectKind kind) const;
   bool is_lock_file(PathView path) const;
   std::vector<ObjectId> unordered_log_objects() const;
-  // Returns the listings at and above common_ancestor(), with the ChainMarkers between them (listing_history.h).
+  // Returns the IDs of the listings from common_ancestor() up to the root, for the log. ChainMarker values between the
+  // IDs say how each listing may change (listing_history.h).
   std::vector<ObjectId> chain() const;
 
   BackendCacheState& backend_;

@@ -15,7 +15,7 @@
 
 namespace ragfs {
 
-// `file` is the file's ObjectId.
+// Remembers the version that this process last wrote to a file. Each parameter `file` is the file's ID in the log.
 class OwnWrites {
  public:
   void add(uint64_t file, std::string_view version) noexcept { slot_of(file).store(hash64(version, file)); }

@@ -34,14 +34,16 @@ namespace ragfs {
 
 struct InflightLimits {
   size_t max_flights = 4096;
-  int64_t leader_timeout_ms = 30'000;  // a leader older than this is replaced
-  // The maximum wait of a follower. The default is longer than the default time for which a backend retries during an
-  // outage, so that a follower does not fail while its leader can still succeed.
+  // New readers do not join a backend read that has run for longer than this, but start their own.
+  int64_t leader_timeout_ms = 30'000;
+  // The longest time for which a reader waits for another reader's backend read. The default is longer than the default
+  // time for which a backend retries during an outage, so that the waiting reader does not fail while that read can
+  // still succeed.
   int64_t follower_timeout_ms = 90'000;
 };
 
 struct InflightCounts {
-  LatencyHistogram waits;  // how long the followers have waited
+  LatencyHistogram waits;  // how long readers have waited for another reader's backend read
   std::atomic<uint64_t> leaders{0};
   std::atomic<uint64_t> followers{0};
   std::atomic<uint64_t> follower_timeouts{0};
@@ -50,24 +52,26 @@ struct InflightCounts {
   std::atomic<uint64_t> overflows{0};
 };
 
-// Files and listings have separate tables, so the key needs no kind.
+// Identifies a shared backend read. Files and listings have separate tables, so the key needs no ObjectKind.
 struct FlightKey {
-  uint64_t hash = 0;  // of the object's cache key
+  uint64_t hash = 0;  // a hash of the entry's cache key and of the requested range
   uint64_t identity_hash = 0;
-  std::string_view path;  // must stay valid until the Lead is destroyed
+  std::string_view path;  // must stay valid until the reading caller destroys its InflightTable::Lead
 
   friend bool operator==(const FlightKey&, const FlightKey&) = default;
 };
 
-// One backend read. Its result is copied to every follower, so T should be cheap to copy.
+// One backend read that concurrent misses share. Its result is copied to every waiting reader, so T should be cheap to
+// copy.
 template <typename T>
 class Flight {
  public:
   Flight(const FlightKey& key, Stamp stamp, int64_t began_ns) : key_(key), stamp_(stamp), began_ns_(began_ns) {}
 
-  // Sets the result and wakes the followers. Only the leader calls it, and all calls after the first are ignored.
-  // `aliased` means that the file also has other paths, for example through links, so the log may not show its
-  // mutations under this path. FillCoordinator then decides for each follower whether that follower may use the result.
+  // Sets the result and wakes the waiting readers (followers). Only the reader that has read the backend calls it, and
+  // all calls after the first are ignored. `aliased` means that the file also has other paths, for example through
+  // links, so the log may not show its mutations under this path. FillCoordinator then decides for each follower
+  // whether that follower may use the result.
   void publish(const Result<T>& result, bool aliased) {
     if (done_.is_set()) return;
     result_.emplace(result);
@@ -78,9 +82,9 @@ class Flight {
   const Result<T>& result() const { return *result_; }                          // valid after wait() has returned true
   bool aliased() const { return done_.is_set() && aliased_.load(std::memory_order_relaxed); }
 
-  // The key's path is valid only while the flight is in the table.
+  // The key's path is valid only while this shared read is registered in its InflightTable.
   const FlightKey& key() const { return key_; }
-  Stamp stamp() const { return stamp_; }  // taken before the leader's backend read
+  Stamp stamp() const { return stamp_; }  // the stamp from just before the shared backend read
   int64_t began_ns() const { return began_ns_; }
 
  private:
@@ -97,7 +101,8 @@ class InflightTable {
  public:
   enum class Role : uint8_t { leader, follower, overflow };
 
-  // The leader's handle. Destroying it removes the flight, and fails the followers if nothing was published.
+  // The handle of the one reader that calls the backend. Destroying it removes the shared read from the table. If no
+  // result was published, the waiting readers then get an error.
   class Lead {
    public:
     Lead(InflightTable* table, std::shared_ptr<Flight<T>> flight) : table_(table), flight_(std::move(flight)) {}
@@ -116,7 +121,7 @@ class InflightTable {
       }
       table_->remove(*flight_);
     }
-    // Wakes the followers. New readers can still join until this object is destroyed.
+    // Passes `result` to the waiting readers. New readers can still join and get it until this object is destroyed.
     void publish(const Result<T>& result, bool aliased = false) {
       published_ = true;
       flight_->publish(result, aliased);
@@ -130,15 +135,15 @@ class InflightTable {
 
   struct Entry {
     Role role = Role::overflow;
-    std::shared_ptr<Flight<T>> flight;  // set for a follower
-    std::optional<Lead> lead;           // set for a leader
+    std::shared_ptr<Flight<T>> flight;  // set if the caller must wait for another reader's result
+    std::optional<Lead> lead;           // set if the caller must read the backend and publish the result
   };
 
   explicit InflightTable(InflightLimits limits = {}) : limits_(limits) {}
 
-  // Joins the running flight of `key` if `is_valid` accepts that flight's stamp, and otherwise starts a flight with
-  // `stamp`. `is_valid` must not block, and `now_ns` must always come from the same clock.
-  // A flight whose age is `max_age_ns` or more is not joined, because it could hide an outside change for too long. The
+  // Joins the running flight (shared backend read) of `key` if `is_valid` accepts that flight's stamp, and otherwise
+  // starts a flight with `stamp`. `is_valid` must not block, and `now_ns` must always come from the same clock. A
+  // flight whose age is `max_age_ns` or more is not joined, because it could hide an outside change for too long. The
   // flight `excluded` is not joined either.
   template <typename IsValid>
   Entry enter(const FlightKey& key, Stamp stamp, int64_t now_ns, int64_t max_age_ns, const IsValid& is_valid,
@@ -166,8 +171,9 @@ class InflightTable {
     return lead(shard.slots.back().flight);
   }
 
-  // Waits until the running flight of `key` has a result, or until `deadline`. Returns that flight, or nullptr if there
-  // is none. Any other flight that enter() finds afterwards has begun after the start of this call.
+  // Waits until the running flight (shared backend read) of `key` has a result, or until `deadline`. Returns that
+  // flight, or nullptr if there is none. Any other flight that enter() finds afterwards has begun after the start of
+  // this call.
   std::shared_ptr<Flight<T>> await_present_flight(const FlightKey& key, Deadline deadline) {
     std::shared_ptr<Flight<T>> flight;
     {
@@ -179,7 +185,8 @@ class InflightTable {
     return flight;
   }
 
-  // Waits for the leader's result. Errors: timeout (`deadline` or follower_timeout_ms), the leader's.
+  // Waits for the result of another reader's backend read. Errors: timeout (`deadline` or follower_timeout_ms), or the
+  // error of that read.
   Result<T> follow(Flight<T>& flight, Deadline deadline) {
     const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(limits_.follower_timeout_ms));
     const LatencyTimer timer(&counts_.waits);
@@ -196,7 +203,7 @@ class InflightTable {
     uint64_t key_hash = 0;
     std::shared_ptr<Flight<T>> flight;
   };
-  // A vector is enough: a shard usually has one or two flights, and 64 on average when the table is full.
+  // A vector is enough: a shard usually has one or two running reads, and 64 on average when the table is full.
   struct alignas(64) Shard {
     Slot* find(const FlightKey& key) RAGFS_REQUIRES(mutex) {
       for (Slot& slot : slots) {

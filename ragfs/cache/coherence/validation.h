@@ -9,16 +9,15 @@
 
 namespace ragfs {
 
-// `entry` is an envelope's header: EnvelopeInfo or PeekedHeader.
+// Returns the stamp of an entry, given its decoded header: an EnvelopeInfo or a PeekedHeader.
 template <typename Header>
 Stamp stamp_of(const Header& entry) {
   return {entry.epoch, entry.stamp};
 }
 
-// `at` must belong to a mount.
-// `by_log` is the result of comparing the entry's stamp with the logged changes of its object and of the enclosing
-// subtrees.
-// An entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
+// Returns whether `entry` may be served, according to the log and to its age. `at` must belong to a mount. `by_log` is
+// the result of comparing the entry's stamp with the logged changes of its object and of the enclosing subtrees. An
+// entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
 template <typename Header>
 Validity validate_entry(const CachePath& at, const Header& entry, Validity by_log) {
   const CacheClock& clock = at.ages->clock();

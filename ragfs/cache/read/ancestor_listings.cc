@@ -11,20 +11,24 @@ namespace ragfs {
 namespace {
 
 constexpr uint32_t kFirstFetchEntries = 1'000;  // one page of an S3 listing
-constexpr uint32_t kFetchGrowth = 10;           // multiplies the entry limit when a remote directory exceeds it
-constexpr size_t kPackedEntryBytes = 40;        // the size of one entry of a cached listing, without its name
+// If a remote directory has more entries than the limit of its listing, the next attempt has this many times the limit.
+constexpr uint32_t kFetchGrowth = 10;
+constexpr size_t kPackedEntryBytes = 40;  // the size of one entry of a cached listing, without its name
 constexpr size_t kTypicalEntryBytes = 84;
 constexpr size_t kMaxAncestors = 8;  // the number of ancestors that are searched for one path
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
-// The number of misses in a directory before it is fetched again.
+// After an attempt to list a directory has failed or could not be cached, this many misses must occur in the directory
+// before the next attempt.
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
 constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
-constexpr size_t kMaxStatsBetweenFetches = 4;  // the most stats in one recheck_between_fetches()
+// The most backend stats that recheck_between_fetches() may use to verify an invalidated listing.
+constexpr size_t kMaxStatsBetweenFetches = 4;
 
-// Returns the key in PathHints whose value is nonzero if a recheck of `dir` has failed since its last fetch.
+// Returns the key of a flag in PathHints. The flag is set if an attempt to verify and reuse the invalidated listing of
+// `dir` has failed since `dir` was last listed.
 uint64_t failed_recheck_key(const CachePath& dir) { return mix64(dir.absence_id() + 1); }
 
 CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
@@ -92,7 +96,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
     if (says_directory(answer)) {
       directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
-    // If the parent's listing is cached but cannot answer, no other listing can, so there is nothing to fetch.
+    // If the parent's listing is cached but cannot answer, no other listing can, so no directory needs to be listed.
     return {std::move(answer), child == path ? path : path.parent()};
   }
   return {std::nullopt, path.parent()};
@@ -140,8 +144,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     return std::nullopt;
   }
   if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
-  // Start the fetch above the ancestors that were missing last time. Their hints are cleared here, and fetch_upward()
-  // sets the hint again for an ancestor that is still missing.
+  // Start listing above the ancestors that were missing last time. Their kAbsentAncestor hints are cleared here, and
+  // fetch_upward() sets the hint again for an ancestor that is still missing.
   PathView dir = found.to_fetch;
   PathView above = dir;
   for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above, ObjectKind::listing);
@@ -153,11 +157,11 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
   const Stamp start = target.view().now();
   CachedStat answer = fetch_upward(ctx, path, dir);
   if (says_directory(answer)) {
-    // Do not trust the listing if the path was mutated during the fetch. MinIO lists the name of a file as a directory
-    // while it creates or deletes that file.
+    // Do not trust the listing if the path was mutated while the backend was listed. MinIO lists the name of a file as
+    // a directory while it creates or deletes that file.
     if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
     // Call find() only because it adds the directory to KnownDirectories. Adding needs a stamp, which the cached copy
-    // of the listing has, but the result of the fetch does not.
+    // of the listing has, but the result of fetch_upward() does not.
     if (directories_.is_enabled()) (void)find(ctx, target);
   }
   return remember(target, std::move(answer));
@@ -180,8 +184,8 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
     return listed ? listed : answer;
   }
-  // No ancestor within kMaxAncestors levels exists and is cacheable. Repeating the search would not help, so suspend
-  // the fetches of the parent.
+  // No ancestor within kMaxAncestors levels exists and is cacheable. Repeating the search would not help, so do not
+  // list the parent during its next kMissesIfUncacheable misses.
   hints_.set(~history_key(path.parent()), kMissesIfUncacheable);
   return answer;
 }
@@ -204,7 +208,8 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
                                                        size_t max_stats, size_t max_entries) {
   std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats, max_entries);
-  // A recheck does not reset the listing's age, so the listing may be too old to prove that `path` is absent.
+  // Verifying an invalidated listing does not reset its age, so the listing may be too old to prove that `path` is
+  // absent.
   if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
   hints_.set(failed_recheck_key(dir), 0);
   return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
@@ -212,14 +217,15 @@ std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const
 
 std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
                                                                        PathView path) {
-  // Do not repeat a failed recheck, because each attempt reads the whole cached listing.
+  // Do not try again to verify an invalidated listing if that has failed before, because each attempt reads the whole
+  // cached listing.
   if (!traits_.has_prefix_directories() || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
   std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
   if (!listing) hints_.set(failed_recheck_key(dir), 1);
   return listing;
 }
 
-// Does nothing if another background fetch is running. The next miss in `dir` then tries again.
+// Lists `dir` on a background thread. Does nothing if that thread is busy; the next miss in `dir` then tries again.
 void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
   (void)background_.try_start([this, path = Path(dir), limit] {
     Context ctx;
@@ -231,8 +237,8 @@ void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
 Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
                                                       uint32_t limit) {
   if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
-  // Do not fetch while one of the directory's entries is being mutated, because the listing could not be stored. The
-  // exception is a mutation after which a recheck can still use the listing.
+  // Do not list the directory while one of its children is being mutated, because the listing could not be stored. The
+  // exception is a mutation inside a subdirectory, after which recheck_listing() can still use the listing.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Validity::open_intent && !may_pass_recheck(dir, now)) {
     return fail_at(ErrorCode::would_block, dir.path);

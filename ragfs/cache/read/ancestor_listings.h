@@ -40,7 +40,7 @@ enum class Absence : uint8_t {
   fetched,  // the path is absent according to a listing that this call had to fetch
 };
 
-// All methods require that the mount serves the path and that the call does not bypass the cache.
+// All methods require that the mount's cache may serve the path, and that the call does not bypass the cache.
 class AncestorListings {
  public:
   AncestorListings(MountCacheState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
@@ -49,14 +49,15 @@ class AncestorListings {
   // try_stat() and try_not_found() use only listings in this process's memory, and never block.
   CachedStat try_stat(PathView path) const;
   bool try_not_found(const CachePath& target) const;
-  // Like try_stat(), but also looks for listings in the provider, and may block. It does not list the backend.
+  // Answers a stat of `target` from the cached listings of its ancestors. Unlike try_stat(), it also looks for listings
+  // in the provider, and may block. It does not list the backend.
   CachedStat find(const Context& ctx, const CachePath& target);
-  // Call this after find() has returned no answer. Lists ancestors of `target` in the backend, if the heuristics above
-  // allow that, and answers from the result.
+  // Call this after find() has returned no answer. Lists ancestors of `target` in the backend, if that is likely to be
+  // worth its cost (see the top of this file), and answers from the result.
   CachedStat fetch(const Context& ctx, const CachePath& target);
 
   // Call this before reading or listing `target` in the backend, to learn whether listings prove that it is absent. It
-  // fetches a listing only if an earlier call found the path absent.
+  // lists an ancestor in the backend only if an earlier call found the path absent.
   Absence find_absence(const Context& ctx, const CachePath& target);
   // Call this if the backend's read or listing of `target` has returned not_found, so that find_absence() can answer
   // the next call for that path.
@@ -65,23 +66,26 @@ class AncestorListings {
   // Answers a stat of `path` from its parent's listing. The result is empty if that listing cannot answer; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
   bool lists_at_first_miss() const { return lists_at_first_miss_; }
-  // Interrupts the background fetch and waits for its end. No background fetch starts afterwards.
+  // Interrupts the listing of a large directory that runs in the background, and waits for its end. No such listing
+  // starts afterwards.
   void stop() { background_.stop(); }
 
  private:
   // The outcome of the last calls for a path. The code compares these values by their order.
-  // - kMissed: a stat of this local path has missed once, so the next miss fetches a listing.
+  // - kMissed: a stat of this local path has missed once, so the next miss lists an ancestor in the backend.
   // - kAbsent: the path did not exist.
   // - kAbsentAncestor: the path did not exist when a path below it was searched. The next fetch for a path below it
   //   therefore starts at its parent.
   enum History : uint32_t { kNothing, kMissed, kAbsent, kAbsentAncestor };
   struct Search {
     CachedStat answer;
-    // The directory whose listing would probably answer. If no listing would, this is the searched path itself.
+    // The directory to list in the backend, because its listing would probably answer the stat. If no listing would,
+    // this is the searched path itself.
     PathView to_fetch;
   };
 
-  // Answers from the nearest ancestor with a cached listing. `find_listing(dir)` returns a valid listing or nothing.
+  // Answers a stat of `path` from the nearest ancestor with a cached listing. `find_listing(dir)` returns a valid
+  // listing or nothing.
   template <typename Find>
   Search search(PathView path, const Find& find_listing) const;
   Search search_memory(PathView path) const;
@@ -89,22 +93,25 @@ class AncestorListings {
   // entry of `child` in that listing. The result is empty in three cases: `child` is a symlink; `child` is a directory
   // above `path`, so a deeper listing is needed; or the backend's listings cannot prove that `path` is absent.
   CachedStat judge(PathView path, PathView child, std::optional<FileInfo> entry) const;
-  // Fetches the listing of `dir`, or of its nearest existing ancestor, and answers from it.
+  // Lists `dir`, or its nearest existing ancestor, in the backend, and answers a stat of `path` from that listing.
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
-  // Fetches the listing of `dir` if the heuristics allow it. The errors not_found and not_a_directory mean that `dir`
-  // is no directory. Any other error means only that no usable listing is available.
+  // Lists `dir` in the backend, unless that is unlikely to be worth its cost (see the top of this file). The errors
+  // not_found and not_a_directory mean that `dir` is no directory. Any other error means only that no usable listing is
+  // available.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
   // Returns the invalidated listing of `dir` if recheck_listing() shows that it is still correct, and if it is recent
   // enough to answer for `path`.
   std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats,
                                        size_t max_entries = SIZE_MAX);
-  // Calls recheck() for a directory that the heuristics do not allow this call to fetch. After a failed recheck, it
-  // returns nullopt at once until the directory has been fetched again.
+  // Used while `dir` may not be listed again, because too few misses have occurred in it or because it is too large to
+  // wait for. Tries to verify and reuse its invalidated listing instead, with recheck(). If that fails, later calls
+  // return nullopt at once, until the directory has been listed again.
   std::optional<SharedListing> recheck_between_fetches(const Context& ctx, const CachePath& dir, PathView path);
   void fetch_in_background(PathView dir, uint32_t limit);
-  // Fetches at most `limit` entries, and decides when the directory is fetched again.
+  // Lists at most `limit` entries of `dir` in the backend. Also records how many misses must occur in the directory
+  // before it is listed again.
   Result<SharedListing> fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);
-  // Updates the History of `target` and returns `answer`.
+  // Records in `hints_` whether `answer` shows `target` as absent, which guides later calls. Returns `answer`.
   CachedStat remember(const CachePath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }
 
@@ -113,9 +120,9 @@ class AncestorListings {
   FillCoordinator& fills_;
   // This class uses the following keys in the table, where `id` is CachePath::absence_id(), a hash of the path:
   // - `id` holds the History of the path.
-  // - `~id` holds the number of misses that must occur in the directory before it is fetched again.
-  // - `mix64(~id)` holds the maximum number of entries for the directory's next fetch.
-  // - `mix64(id + 1)` is nonzero if a recheck of the directory has failed since its last fetch.
+  // - `~id` holds the number of misses that must occur in the directory before it is listed again.
+  // - `mix64(~id)` holds the maximum number of entries for the directory's next listing.
+  // - `mix64(id + 1)` is nonzero if recheck_between_fetches() has failed since the directory was last listed.
   PathHints& hints_;
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;

@@ -47,7 +47,8 @@ class BatchReader::Lookups {
   }
 
   const CachePath& target(size_t slot) const { return targets_[slot]; }
-  // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
+  // Returns the entry that the lookup with the index `slot` has found, if it can be served without a backend call.
+  // Returns nullptr otherwise, and for kNoSlot.
   const CacheHit* hit(size_t slot) const {
     if (slot == kNoSlot || !results_[slot].hit) return nullptr;
     return &*results_[slot].hit;
@@ -57,7 +58,8 @@ class BatchReader::Lookups {
     return entry && !entry->has_content();
   }
   bool needs_revalidation(size_t slot) const { return results_[slot].unconfirmed.has_value(); }
-  // See ReadPath::accept(). Consumes the slot.
+  // Returns the entry that the lookup with the index `slot` has found, after revalidating it if necessary. This moves
+  // the entry out, so call it only once for each slot.
   ReadPath::Found accept(const Context& ctx, size_t slot) {
     return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
   }
@@ -167,7 +169,8 @@ class BatchReader::StatLookups {
   bool contains(size_t i) const { return slots_[i].file != kNoSlot; }
   bool needs_revalidation(size_t i) const { return contains(i) && lookups_.needs_revalidation(slots_[i].file); }
 
-  // Sets `result`, or returns false if neither entry can answer. May call the backend if needs_revalidation().
+  // Answers the stat of path `i` from the file's entry or from its parent's listing, and sets `result`. Returns false
+  // if neither can answer. May call the backend if the file's entry needs a revalidation.
   bool serve(const Context& ctx, size_t i, Result<FileInfo>& result) {
     const ReadPath::Found file = lookups_.accept(ctx, slots_[i].file);
     if (file.timeout) {
@@ -220,7 +223,8 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
   lookups.run(reader_, ctx.deadline);
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!lookups.contains(i)) continue;
-    // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
+    // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if the entry needs
+    // revalidation.
     if (lookups.needs_revalidation(i) || !lookups.serve(ctx, i, results[i])) for_backend.push_back(i);
   }
 

@@ -19,8 +19,8 @@
 namespace ragfs {
 namespace {
 
-// The longest time for which a reader without a stamp waits for the end of a running flight (a shared backend read). It
-// cannot join that flight, but it can share the next flight with the other readers that have waited.
+// A reader whose view of the log is not current cannot join a running backend read, which may have missed a mutation.
+// It waits up to this long for that read to end, and then shares the next read with the other readers that have waited.
 constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
 constexpr int kMaxRepeatedListings = 2;
 
@@ -37,14 +37,16 @@ bool may_have_transient_directory(MountCacheState& mount, const std::vector<File
   return mount.backend().traits().has_prefix_directories() && std::ranges::any_of(entries, &FileInfo::is_dir);
 }
 
-// Polls the log even if this process holds a read lease. The view may not yet show the intent of the mutation that has
-// caused a transient directory. That intent is needed to correct the listing and to keep it out of the cache.
+// Polls the log even if this process holds a read lease. MinIO briefly lists a file as a directory while it creates or
+// deletes that file, and the view may not yet show the intent of that mutation. That intent is needed to correct the
+// listing and to keep it out of the cache.
 void learn_running_mutations(const Context& ctx, MountCacheState& mount) {
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
 }
 
-// Corrects the directory entries whose path has been mutated as a file since `start`. Calls stat() for each of them,
-// and removes the entry if the path does not exist, or replaces the entry if the path is a file.
+// MinIO briefly lists a file as a directory while it creates or deletes that file. This function therefore calls stat()
+// for each listed directory whose path has been mutated as a file since `start`, and removes the entry if the path does
+// not exist, or replaces the entry if the path is a file.
 Result<void> correct_transient_directories(const Context& ctx, MountCacheState& mount, const CachePath& listed,
                                            Stamp start, std::vector<FileInfo>& entries) {
   const auto is_doubtful = [&](const FileInfo& entry) {
@@ -53,8 +55,8 @@ Result<void> correct_transient_directories(const Context& ctx, MountCacheState& 
     return path && listed.view().check(listed.backend->object_id(*path, ObjectKind::file), start) >= Validity::changed;
   };
   // If a name is listed both as a file and as a directory, list the directory again. One page of the listing may have
-  // shown the file and the next page its transient directory. A stat() cannot tell that case from a file and a
-  // directory that really have the same name.
+  // shown the file and the next page a directory, which MinIO lists briefly while it creates or deletes the file. A
+  // stat() cannot tell that case from a file and a directory that really have the same name.
   const auto is_listed_twice = [&](const FileInfo& entry) { return entry.hides_file && is_doubtful(entry); };
   for (int attempt = 0; attempt < kMaxRepeatedListings && std::ranges::any_of(entries, is_listed_twice); ++attempt) {
     RAGFS_ASSIGN_OR_RETURN(entries, mount.backend().read_dir(ctx, listed.path));
@@ -73,9 +75,9 @@ Result<void> correct_transient_directories(const Context& ctx, MountCacheState& 
   return {};
 }
 
-// Passes the leader's result to its followers. If the read failed because the leader's caller was interrupted or
-// reached its deadline, that failure does not apply to the followers. They then receive `cancelled`, and read the
-// backend themselves.
+// Passes the result of a shared backend read to the readers that wait for it. If the read failed because its own caller
+// was interrupted or reached its deadline, that failure does not apply to the waiting readers. They then receive
+// `cancelled`, and read the backend themselves.
 template <typename Lead, typename T>
 void publish_to_followers(const Context& ctx, Lead& lead, const Result<T>& result, bool aliased) {
   const bool was_abandoned = !result && (ctx.deadline.expired() || is_interrupted());
@@ -83,22 +85,23 @@ void publish_to_followers(const Context& ctx, Lead& lead, const Result<T>& resul
   lead.publish(result, aliased);
 }
 
-// Whether the leader's `result` also answers a follower whose read began at `start`.
+// True if a reader that began at `start` and joined another reader's backend read (`flight`) may use its `result`. The
+// joining reader is called the follower, and the other one the leader.
 template <typename T>
 bool answers_follower(const Context& ctx, const Flight<T>& flight, const Result<T>& result, Stamp start,
                       bool wants_all) {
   const auto failed_with = [&](ErrorCode code) { return !result && result.error().code == code; };
-  if (failed_with(ErrorCode::cancelled)) return false;               // only the leader has given up
-  if (wants_all && failed_with(ErrorCode::too_large)) return false;  // the leader had a lower limit on the size
+  if (failed_with(ErrorCode::cancelled)) return false;  // the other reader has given up, but this one has not
+  if (wants_all && failed_with(ErrorCode::too_large)) return false;  // the other reader had a lower size limit
   if (!flight.aliased()) return true;
 
-  // An aliased file can be mutated through another path, and the log then shows no change for this path. The leader's
-  // result is therefore usable only if nothing at all was appended to the log between the leader's start and the
-  // follower's start.
+  // An aliased file can be mutated through another path, and the log then shows no change for this path. The result of
+  // the shared read is therefore usable only if nothing at all was appended to the log between the start of that read
+  // and the start of this reader.
   if (flight.stamp().position < start.position) return false;
-  // A caller can be confined to a root directory, which decides whether it may follow a symlink, and the leader's root
-  // may differ from the follower's. A confined follower therefore cannot use the result, and no follower can use a
-  // denial.
+  // A caller can be confined to a root directory, which decides whether it may follow a symlink. The caller that has
+  // read the backend may have another root than this reader. A confined reader therefore cannot use the shared result,
+  // and no reader can use a shared permission_denied.
   return !ctx.is_confined() && !failed_with(ErrorCode::permission_denied);
 }
 
@@ -148,9 +151,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
                                                         uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.start = start.stamp, .fill = start};
-  // Test the log's records of the path both as a file and as a listing, because followers also receive the leader's
-  // error. For example, the implicit creation of a directory changes only the listing's record, but it changes the
-  // result of reading that path as a file from not_found to is_a_directory.
+  // Look for logged changes of the path both as a file and as a listing, because a reader that joins another reader's
+  // backend read also receives its error. For example, the implicit creation of a directory is logged only as a change
+  // of its listing, but it changes the result of reading that path as a file from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
     if (!has_stamp(start)) {
       return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
@@ -160,7 +163,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
-    // Without a log, only a flight that begins after this read is known to include every completed mutation.
+    // Without a log, do not join a backend read that is already running. Only a read that begins after this call is
+    // known to include every completed mutation.
     std::shared_ptr<Flight<T>> too_early;
     if (!has_stamp(start) && rule_enabled(Rule::kNoJoinWithoutLog)) {
       const int64_t wait_ns = std::min(kMaxWaitForNextFlightNs, ctx.deadline.remaining_ns() / 4);
@@ -175,13 +179,13 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       return ticket;
     }
     if (entry.role == InflightTable<T>::Role::follower) {
-      ticket.fill.reset();  // a follower stores nothing
+      ticket.fill.reset();  // only the reader that calls the backend stores the result
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       ticket.aliased = entry.flight->aliased();
-      // This is false only for a listing with an entry limit.
+      // `wants_all` is false only if the caller lists a directory with a limit on the number of entries.
       const bool wants_all = kind == ObjectKind::file || range_hash == 0;
       if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
-      ticket.result.reset();  // the leader's result is unusable, so read the backend below
+      ticket.result.reset();  // the shared result is unusable, so read the backend below
     }
   }
   if (Result<DirectRead> direct_read = begin_direct_read(ctx.deadline)) {
@@ -217,7 +221,8 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
 
 Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                const ReadRange& range) {
-  // The secret seed keeps users from constructing ranges with equal hashes.
+  // Only reads with the same `range_hash` share a backend read. The secret seed keeps users from constructing different
+  // ranges with equal hashes.
   const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
   FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, INT64_MAX, range_hash);
   return load_file(ctx, mount, target, ticket, range);
@@ -230,8 +235,8 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountCacheSt
 
 Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount,
                                                      const CachePath& target, PathView descendant, size_t max_entries) {
-  // Only reads with the same `max_entries` share a flight. Otherwise a stat could join an unlimited listing, and wait
-  // for all pages of a large directory.
+  // Only reads with the same `max_entries` share a backend read. Otherwise a stat could join an unlimited listing, and
+  // wait for all pages of a large directory.
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
                                              mount.max_flight_age_ns(descendant), mix64(max_entries));
   Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
@@ -360,9 +365,9 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
   counters_.add(CacheCounter::revalidated);
   // Without a stamp, do not store the entry again, because the next read would have to revalidate the new copy too.
   if (!has_stamp(fill)) return true;
-  // If the provider is this process's cache disk, record a confirmation in memory, because a put would write the whole
-  // file to the disk again. Other providers get a put. In a shared provider, the renewed entry also saves the other
-  // processes their revalidation.
+  // If the provider is this process's cache disk, only record the confirmed version and the new stamp in memory,
+  // because a put would write the whole file to the disk again. Other providers get a put. In a shared provider, the
+  // renewed entry also saves the other processes their revalidation.
   const ProviderCapabilities& provider = tiers_.provider().capabilities();
   if (provider.by_hash && provider.outlives_process &&
       target.confirmations->add(target, ObjectKind::file, hash64(info.version), fill) !=
@@ -394,10 +399,10 @@ void FillCoordinator::store_file(const Context& ctx, MountCacheState& mount, con
     return;
   }
 
-  // Do not store a large file speculatively, because its blocks could evict entries that have been used.
+  // Do not store a large file for a speculative prefetch, because its blocks could evict entries that have been used.
   if (is_speculative) return;
   // Store the blocks first and the entry with the file's attributes last. Until that entry exists, other readers miss
-  // and join this flight, instead of looking for blocks that are not stored yet.
+  // and join this backend read, instead of looking for blocks that are not stored yet.
   FileBlocks(mount, tiers_, clock_, target.path, content.meta, *ticket.fill)
       .put(range.offset, content.data.view(), 0, ctx.deadline);
   store(target, ObjectKind::file, *ticket.fill, content.meta, "", {.preferred = true}, ctx.deadline);
@@ -420,7 +425,8 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
     // Without a stamp and without a version, do not store the entry: neither the log nor the backend could ever confirm
     // it.
     if (meta.version.empty()) return;
-  } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {  // Validity::open_intent is included
+    // The comparison also matches a mutation that is still running.
+  } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {
     // A mutation has intervened, so the result is normally discarded. Store a listing anyway if recheck_listing() may
     // be able to use it. Otherwise a large directory whose subdirectories change all the time would never be cached.
     const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);

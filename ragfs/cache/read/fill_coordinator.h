@@ -44,7 +44,7 @@ void normalize_listing(std::vector<FileInfo>& entries);
 
 enum class FillKind : uint8_t {
   ordinary,
-  speculative,  // the entry must not evict entries that have been used
+  speculative,  // a prefetch whose entry may never be read, so it must not evict entries that have been used
 };
 
 struct Prefetched {
@@ -57,24 +57,26 @@ class FillCoordinator {
   FillCoordinator(const CacheCoreConfig& config, const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives,
                   CacheCounters& counters);
 
-  // Reads a file or a range of it. Concurrent reads share a flight only if their ranges are equal. `range` must have no
-  // expected version, and must begin at a block boundary. The result is stored if it is a whole small file, or a part
-  // of a file that is cached in blocks. Errors: timeout, the backend's.
+  // Reads a file or a range of it. Concurrent reads share one backend read only if their ranges are equal. `range` must
+  // have no expected version, and must begin at a block boundary. The result is stored if it is a whole small file, or
+  // a part of a file that is cached in blocks. Errors: timeout, the backend's.
   Result<FileContent> read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 const ReadRange& range = {});
   Result<SharedListing> read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target);
-  // Like read_dir(), for a caller that wants to find the path `descendant` in the listing. It joins a flight only
-  // within the age limit of `descendant` (MountCacheState::max_flight_age_ns()).
+  // Like read_dir(), for a caller that wants to find the path `descendant` in the listing. It joins another caller's
+  // backend read only if that read is recent enough to prove the absence of `descendant`
+  // (MountCacheState::max_flight_age_ns()).
   // Errors: those of read_dir(); not_supported if the listing is aliased or has an entry that is not
   // FileInfo::is_cacheable(); too_large if it has more than `max_entries` entries.
   Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                       PathView descendant, size_t max_entries);
-  // See listing_recheck.h. If this returns a listing, the caller need not call read_dir().
+  // Returns the invalidated listing of `target` if it can be shown to be still correct (listing_recheck.h). The caller
+  // then need not call read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                   size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
     return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
   }
-  // Like read_file() or read_dir(), for a caller that does not need the data.
+  // Loads a file or listing into the cache, like read_file() or read_dir(), but does not return the data.
   Result<Prefetched> prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target, ObjectKind kind,
                               FillKind fill_kind = FillKind::ordinary);
   // Calls FileSystem::read_dirs_below() and caches the returned listings, all with the same stamp. Returns no listings
@@ -96,7 +98,7 @@ class FillCoordinator {
 
   // Step 1 of a fill (see the top of this file): returns the stamp and the time. Call it before reading the backend.
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
-  // Step 3 of a fill: stores the listing, if the mount's policy allows it. `entries` must have passed through
+  // The last step of a fill: stores the listing, if the mount's policy allows it. `entries` must have passed through
   // normalize_listing().
   void store_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target, const ReadStart& fill,
                      const std::vector<FileInfo>& entries, FillKind fill_kind = FillKind::ordinary);
@@ -113,20 +115,21 @@ class FillCoordinator {
   template <typename T>
   struct FlightTicket;
 
-  // Performs steps 1 and 2 of a fill, except for the backend read itself. A follower waits here, and its ticket holds
-  // the leader's result. Any other ticket either permits a backend read, as a leader or as a direct read, or holds a
-  // timeout error. `range_hash` identifies the range of a file or the entry limit of a listing, and is 0 for the whole
-  // object.
+  // Takes the stamp for a fill, and decides whether the caller reads the backend. If the caller can join another
+  // caller's read, it waits here, and the returned ticket holds that read's result. Otherwise the ticket permits a
+  // backend read, or holds a timeout error. `range_hash` identifies the range of a file or the entry limit of a
+  // listing, and is 0 for the whole object.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountCacheState& mount, const CachePath& target, ObjectKind kind,
                         InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
-  // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
+  // Waits for a permit to read the backend without single-flight. There are `max_direct_reads` permits, and the result
+  // holds one. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
   Result<FileContent> load_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 FlightTicket<FileContent>& ticket, const ReadRange& range = {});
   Result<SharedListing> load_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                      FlightTicket<SharedListing>& ticket, const ReadDirOptions& options = {});
-  // Step 3 for a `range` of a file: stores it as one entry or as blocks, if the policy admits it.
+  // Stores the `range` of a file that a fill has read, as one entry or as blocks, if the mount's policy allows it.
   void store_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                   const FlightTicket<FileContent>& ticket, const ReadRange& range, const FileContent& content);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,

@@ -29,8 +29,8 @@ std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path
       directory.confirmations->find(directory, ObjectKind::subtree, Confirmations::kIsDirectory);
   if (!scan) return std::nullopt;
   Entry entry{kDefaultDirMode, 0, 0, scan->stamp, scan->time_ns, Path(path), scan->stamp};
-  // Keep the previous known path only if it was recorded after the scan began. Another program may have removed a known
-  // path from before the scan.
+  // The "known path" is an existing path at or below the directory, which proves that the directory exists. Keep the
+  // previous one only if it was recorded after the scan began, because another program may have removed an older one.
   if (old != nullptr && old->known_path_stamp.epoch == scan->stamp.epoch &&
       old->known_path_stamp.position > scan->stamp.position) {
     entry.known_path = old->known_path;
@@ -105,8 +105,8 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
     if (found == shard.entries.end()) continue;
     found->second.known_path = Path(path);
     found->second.known_path_stamp = commit;
-    // A mark in the log, such as the mark of a newly acquired lock set, leaves the parent's entry unconfirmed. The
-    // successful write shows that the parent is still a directory, so give the entry the write's stamp.
+    // A mark in the log, such as the mark of a newly acquired lock set, would force a revalidation of the parent's
+    // entry. The successful write shows that the parent is still a directory, so give the entry the write's stamp.
     if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
         mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Validity::unconfirmed) {
       found->second.stamp = commit;
@@ -117,8 +117,9 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
     return;
   // Writing a lock file proves nothing about its parent, because the backend does not check the parent of a lock file.
   if (is_lock_file_name(path.name())) return;
-  // If the parent already has an entry that is good enough for a hint, keep that entry and its age. The backend may
-  // have skipped its own check of the parent because of that hint, so the write is no new evidence.
+  // If the table already knows the parent well enough to let the backend skip its check of the parent before a write,
+  // keep that entry and its age. The backend may have skipped the check for this write too, so the write is no new
+  // evidence.
   if (expectation_of(parent) <= mount_.worst_validity_for_writes()) return;
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);

@@ -37,7 +37,8 @@ class KnownDirectories {
   KnownDirectories(const MountCacheState& mount, const CacheClock& clock, bool has_markers);
 
   bool is_enabled() const { return (needs_known_paths_ || has_stable_directories_) && mount_.uses_cache(); }
-  // True if the entries depend on known paths. Mutations should then call on_written() and on_mkdir().
+  // True if a directory exists only while it has a key, as in an object store, and the cache is on. The table then
+  // needs an existing path below each directory as proof, so mutations should call on_written() and on_mkdir().
   bool uses_known_paths() const { return needs_known_paths_ && mount_.uses_cache(); }
   bool has_markers() const { return has_markers_; }
   bool includes_root() const { return has_stable_directories_; }
@@ -54,8 +55,9 @@ class KnownDirectories {
   // Records that a backend read has found the directory `path`. The read started at `stamp` and at `time_ns`
   // (CacheClock::now_ns()).
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
-  // Call these two after a successful mutation. They make `path` the known path of its ancestors, and on_mkdir() also
-  // adds an entry for `path` itself. `commit` must come from Mutation::undisturbed_commit().
+  // Call these two after a successful mutation. They record `path` as the proof that its ancestors still exist (their
+  // "known path"), and on_mkdir() also adds an entry for `path` itself. `commit` must come from
+  // Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit, int64_t began_ns);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
 
@@ -68,7 +70,8 @@ class KnownDirectories {
     int64_t time_ns;
     Path known_path;
     Stamp known_path_stamp;
-    bool is_hint = false;  // if true, only expectation_of() uses the entry
+    // True if only a write into the directory showed it; only expectation_of() uses such an entry.
+    bool is_hint = false;
   };
   struct Found {
     FileInfo info;

@@ -14,8 +14,8 @@ constexpr size_t kEntriesPerRecheckStat = 500;  // listing this many entries cos
 
 std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
   const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
-  // Collect the subtrees at and above `dir`. A mark that raises a process's floor counts as a change of the root's
-  // subtree, so these subtrees cover such marks too.
+  // Collect the subtrees at and above `dir`. The listing cannot be reused if one of them has changed. This test also
+  // detects a mark that raises a process's floor, because such a mark counts as a change of the root's subtree.
   std::vector<ObjectId> enclosing;
   for (PathView at = dir.path;; at = at.parent()) {
     enclosing.push_back(dir.backend->object_id(at, ObjectKind::subtree));
@@ -79,13 +79,14 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   // may have disappeared when that file was removed.
   if (!listing || listing->size() == 0 || listing->size() > max_entries) return std::nullopt;
 
-  // If a scan or an earlier recheck has confirmed the listing, continue from that confirmation's stamp, so that only
-  // the later mutations must be examined.
+  // If a scan or an earlier call of this function has found the listing to be still correct, continue from the stamp of
+  // that finding, so that only the later mutations must be examined.
   const std::optional<ReadStart> confirmed = dir.confirmations->find_for(dir, cached->envelope);
   if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
     info.epoch = confirmed->stamp.epoch;
     info.stamp = confirmed->stamp.position;
-    // Use the later time, because a background revalidation may have stored the same listing after the confirmation.
+    // Use the later time, because a background revalidation may have stored the same listing after its version was
+    // confirmed.
     info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
   }
   const Validity by_age = validate_entry(dir, info, Validity::valid);
@@ -101,7 +102,8 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   }
   if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
 
-  // Record a confirmation instead of storing the listing with the new stamp, because it may be megabytes long.
+  // Only record in memory that the listing is correct at the new stamp. Do not store the listing again, because it may
+  // be megabytes long.
   (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
   if (by_age == Validity::revalidate_after_serving) mount.check_later(dir.path, ObjectKind::listing);
   return RecheckedListing{

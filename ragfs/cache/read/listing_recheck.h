@@ -18,18 +18,18 @@ namespace ragfs {
 struct RecheckedListing {
   std::vector<FileInfo> entries;
   int64_t listed_at_ns = 0;  // when the backend listed the directory, as CacheClock::now_ns()
-  bool waited = false;       // true if the recheck had to call the backend
+  bool waited = false;       // true if verifying the listing needed a backend call
 };
 
 // Call this after the lookup of the listing of `dir` has missed. If this process's memory holds an invalidated listing
-// that is still correct, returns that listing, and records a confirmation for it that does not reset its age.
-// Returns nullopt if the directory must be listed again. That is also the result after any error, if the recheck would
-// need more than `max_stats` stats, or if the listing has more than `max_entries` entries.
+// that is still correct, returns that listing, and records that it is valid at the current stamp, without resetting its
+// age. Returns nullopt if the directory must be listed again. That is also the result after any error, if verifying the
+// listing would need more than `max_stats` stats, or if the listing has more than `max_entries` entries.
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, CacheTiers& tiers,
                                                 const CachePath& dir, size_t max_stats, size_t max_entries);
 
-// True if recheck_listing() may be able to use a listing with this stamp. Such a listing is worth storing, even if the
-// log already shows it as invalid.
+// True if the mutations since `stamp` may have left the listing of `dir` unchanged, so that recheck_listing() may be
+// able to reuse it. Such a listing is worth storing, even if the log already shows it as invalid.
 bool may_pass_recheck(const CachePath& dir, Stamp stamp);
 
 }  // namespace ragfs

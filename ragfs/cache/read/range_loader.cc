@@ -9,16 +9,19 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
+// After a miss, a read of a range is extended by up to this many bytes, so that all of a small file can be cached.
+constexpr uint64_t kMaxRangeFillBytes = 1 << 20;
 
-// Returns the key in PathHints whose value is nonzero if extending a range of this file does not help to cache it.
+// Returns the key of a flag in PathHints. The flag is set if reading more than the requested range would not get this
+// file into the cache.
 uint64_t unfillable_hint(const CachePath& target) { return mix64(target.absence_id() + kMaxRangeFillBytes); }
 
 }  // namespace
 
-// The file's size is usually unknown, and asking for it would cost a request. The range is therefore extended so that
-// it covers the whole file if the file is small, and whole blocks otherwise. The returned range may end before `range`
-// does. The rest is then read with parallel requests, once the first reply has shown the file's version.
+// Returns the range to read from the backend after a miss. The file's size is usually unknown, and asking for it would
+// cost a request. The caller's `range` is therefore extended so that it covers the whole file if the file is small, and
+// whole blocks otherwise. The returned range may end before `range` does. The rest is then read with parallel requests,
+// once the first reply has shown the file's version.
 std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const CachePath& target,
                                                     const ReadRange& range) {
   // An upper limit for offsets and sizes. No file is larger, and the sum of two such values cannot overflow.
@@ -64,8 +67,8 @@ Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& targe
 
   const ErrorCode code = content.error().code;
   if (code == ErrorCode::not_found && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
-  // A local file that grows all the time, such as a log, fails the extended read with an I/O error, because it changes
-  // during the read. In that case, read only the requested range.
+  // A local file that grows all the time, such as a log, can fail with an I/O error if more than the requested range is
+  // read, because it changes during the read. In that case, read only the requested range.
   const bool may_be_growing = code == ErrorCode::io && !mount_.backend().traits().costs.at_least(CallCost::round_trip);
   if (is_whole || !may_be_growing) return content;
   if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
@@ -85,14 +88,14 @@ Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePat
   }
 
   // This file is not cached in blocks, so it can be cached only as a whole. If it is too large for that or is not
-  // cacheable, remember that its later range reads should not be extended.
+  // cacheable, remember that its later range reads should not read more than was requested.
   const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
   if (content.meta.size > small_bytes || !content.is_cacheable()) hints_.set(unfillable_hint(target), 1);
 
   const bool is_at_end = filled_offset + filled_bytes >= content.meta.size;
   const bool has_requested_size = range.size != 0 && content.data.size() >= range.size;
   if (!is_at_end && !has_requested_size) return read_exactly(ctx, target, range);
-  // Copy a small result, so that it does not keep the much larger buffer of the extended read alive.
+  // Copy a small result, so that it does not keep the much larger buffer of the backend read alive.
   if (content.data.size() < filled_bytes / 2) content.data = Bytes::copy(content.data.view());
   return content;
 }

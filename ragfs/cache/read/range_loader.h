@@ -23,10 +23,11 @@ class RangeLoader {
   Result<FileContent> load(const Context& ctx, const CachePath& target, const ReadRange& range);
 
  private:
-  // Returns the extended range that load() requests first. Returns nullopt if no result could be cached.
+  // Returns the range that load() requests first: `range`, extended to the whole file or to whole blocks so that it can
+  // be cached. Returns nullopt if no result could be cached.
   std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // `content` is the result of the extended request, which began at `filled_offset`. Cuts it to `range`, and reads any
-  // part of `range` that it lacks.
+  // `content` was read from `filled_offset`, with a range that was extended so that it could be cached. Cuts `content`
+  // to `range`, and reads any part of `range` that it lacks.
   Result<FileContent> fit_to_range(const Context& ctx, const CachePath& target, const ReadRange& range,
                                    uint64_t filled_offset, FileContent content);
   // Reads exactly `range` with one backend request, and caches nothing. One request always returns data of one version,

@@ -15,7 +15,8 @@ class MountCacheState;
 
 class ReadExecutor {
  public:
-  // `width`: the usual number of concurrent items of one batch, including the caller's; at least 1.
+  // `width` is the usual number of reads that one batch runs at once, including the read on the caller's thread. It
+  // must be at least 1.
   explicit ReadExecutor(size_t width)
       : width_(width), loop_({.name = "ragfs-read", .width = width, .max_width = kMaxWidening * width}) {}
 
@@ -24,7 +25,8 @@ class ReadExecutor {
   void for_each_read(const MountCacheState& mount, size_t count, const std::function<void(size_t)>& work);
 
  private:
-  // With the usual width of 16, a batch uses at most 48 of an S3 mount's 64 sessions, and leaves 16 for other calls.
+  // On a slow backend, a batch runs up to this many times its usual number of concurrent reads. With the usual 16, it
+  // then uses at most 48 of an S3 mount's 64 connections, and leaves 16 for other calls.
   static constexpr size_t kMaxWidening = 3;
 
   const size_t width_;

@@ -15,15 +15,17 @@
 namespace ragfs {
 namespace {
 
-// The timeout of the version check in is_version_gone(). The read still succeeds if that check gets no answer.
+// The timeout for asking the backend whether a file that is cached in blocks still has the cached version. The read
+// still succeeds if the backend does not answer.
 constexpr int64_t kOptionalCheckTimeoutMs = 5'000;
 
 Bytes slice_to_range(Bytes file, uint64_t offset, uint64_t size) {
   return std::move(file).slice(offset, size == 0 ? SIZE_MAX : size);
 }
 
-// If this returns false, the read must go to the backend instead of failing. The caller may expect the version of an
-// outside change that the cached entry does not have yet.
+// True if the entry has the version that the caller expects, or if the caller expects none. If not, the read must go to
+// the backend instead of failing. The caller may expect the version of an outside change that the cached entry does not
+// have yet.
 bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
   return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
@@ -76,7 +78,8 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
   return load_range(ctx, target, range);
 }
 
-// Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
+// Reads a path whose content is not cached. In the subtrees of the setting `negative_only_prefixes`, the result "not
+// found" is still cached.
 Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range) {
   mount_.counters().add(CacheCounter::bypass);
   const auto read_backend = [&] { return mount_.backend().read_range(ctx, target.path, range); };
@@ -144,7 +147,8 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
 bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std::string_view version) {
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kOptionalCheckTimeoutMs));
-  // This flag makes ReplyChecker also compare the reply with the entry in a remote provider.
+  // This flag makes ReplyChecker also compare the backend's reply with the entry in a remote provider, and not only
+  // with the entries in memory.
   bounded.bypass.cache = true;
   const FlaggedResult<std::string> current = replies_.version(bounded, target);
   if (current) return *current != version;
@@ -327,8 +331,8 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
-  // Do not answer "not found" from the cache if the path has the name of a control file. The absence of a control file
-  // must always come from the backend, even if the caller expects a directory.
+  // Do not answer "not found" from the cache if the path has the name of a control file, such as a queue's `enqueue`.
+  // The absence of a control file must always come from the backend, even if the caller expects a directory.
   const bool caches_absence = mount_.serves(target.path, ObjectKind::file);
   if (caches_absence && is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
@@ -394,7 +398,8 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   if (may_answer_stat(ctx, path)) {
     if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
   } else if (path.is_root()) {
-    // Skip ReplyChecker, which may wait for the log. No cached entry can contradict a stat of the root.
+    // Call the backend directly, because ReplyChecker, which compares replies with the cache, may wait for the log. No
+    // cached entry can contradict a stat of the root.
     return mount_.backend().stat(ctx, path);
   }
   return replies_.stat(ctx, target);

@@ -53,7 +53,7 @@ class ReadPath {
         blocks_(blocks),
         prefetcher_(prefetcher) {}
 
-  // As in FileSystem.
+  // The following methods behave like the FileSystem methods of the same names.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
   std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
@@ -65,8 +65,8 @@ class ReadPath {
   bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   Result<bool> exists(const Context& ctx, PathView path);
 
-  // Stops the background fetches of listings that stats have started (AncestorListings). No such fetch starts
-  // afterwards.
+  // Stops the listings of large directories that run in the background in order to answer later stats
+  // (AncestorListings). No such listing starts afterwards.
   void stop_listings() { ancestors_.stop(); }
 
   // The remaining public methods are the individual steps of the calls above. Batches, tree traversals and the cache's
@@ -80,7 +80,7 @@ class ReadPath {
   // Looks up a file and may block. Call it after a non-blocking lookup has missed. It returns no entry for a large file
   // that is cached in blocks.
   Found find_file(const Context& ctx, const CachePath& target);
-  // Returns the entry if it may be served, after revalidating it if necessary.
+  // Returns the entry that `lookup` has found if it may be served, after revalidating it if necessary.
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
@@ -90,11 +90,13 @@ class ReadPath {
                    CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const CachePath& target);
-  // Lists the directory in the backend after a miss, and fills the cache. It first tries is_unlisted() and a recheck of
-  // the invalidated listing. Unlike load_file(), it counts the hit or miss itself.
+  // Lists the directory in the backend after a miss, and fills the cache. It skips the backend's listing if an
+  // ancestor's listing proves that the directory is absent, or if its invalidated listing is still correct. Unlike
+  // load_file(), it counts the hit or miss itself.
   Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
 
-  // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
+  // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. The caller counts the hit
+  // or miss.
   FoundStat stat_from_cache(const Context& ctx, const CachePath& target);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
@@ -123,7 +125,7 @@ class ReadPath {
     ReadStart start;  // the stamp and time of the listing that has this version
   };
 
-  // A read that this process's memory could not answer.
+  // Performs a read that this process's memory could not answer. It may wait for the provider and the backend.
   Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
   Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
   Found find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);

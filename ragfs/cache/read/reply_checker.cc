@@ -12,7 +12,8 @@
 namespace ragfs {
 namespace {
 
-// If more than this many children of a directory have changed, the directory is reported instead of each child.
+// If more than this many children of a directory have changed, one outside change is reported for the whole directory
+// instead of one for each child.
 constexpr size_t kMaxChangedChildren = 100;
 
 Reach reach_of(const Context& ctx) { return ctx.bypass.cache ? Reach::provider : Reach::memory; }
@@ -58,12 +59,13 @@ bool are_new_directories(const std::vector<Path>& changed, const ListingView& ca
 // --- Backend calls ---
 
 ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
-  // Do not compare the replies of a local directory, unless the call bypasses the cache. The comparison would cost too
-  // much relative to a local miss, and inotify reports the changes there anyway.
+  // If the backend is a local directory, do not compare its replies with the cache, unless the call bypasses the cache.
+  // The comparison would cost too much relative to a local miss, and inotify reports the changes there anyway.
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
-  // Test the policy for a listing, not for a file. A path with the name of a control file is never cached as a file,
-  // but it may be cached as a directory, so its reply must be compared too.
+  // Ask whether the path may be cached as a listing, not as a file. A path with the name of a control file, such as a
+  // queue's `enqueue`, is never cached as a file, but it may be cached as a directory, so its reply must be compared
+  // too.
   if (!is_worthwhile || !mount_.serves(target.path, ObjectKind::listing)) return {};
   return core_.fills().begin_fill(target, ctx.deadline);
 }
@@ -157,8 +159,8 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
   // Get the cached listing now, because the fill below replaces it.
   const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));
   Result<SharedListing> listing = core_.fills().read_dir(ctx, mount_, target);
-  // Skip the comparison if the directory was mutated during the read. Mutations inside its subdirectories are an
-  // exception: the fill stores the listing despite them, so the listing must be compared too.
+  // Do not compare the new listing with the cache if the directory was mutated during the read. Mutations inside its
+  // subdirectories are an exception: the fill stores the listing despite them, so the listing must be compared too.
   const bool is_comparable =
       target.check_path(start) == Validity::valid || (listing && may_pass_recheck(target, start));
   if (!is_comparable) return listing;
@@ -191,8 +193,8 @@ std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& 
 
 void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Reply& reply) {
   if (reply.start.epoch == 0 || reply.finding == Finding::nothing) return;
-  // Skip the comparison if the path was mutated during the backend call. Each of its entries is then either invalid
-  // already or possibly newer than the reply.
+  // Do not compare the reply with the cache if the path was mutated during the backend call. Each of its entries is
+  // then either invalid already or possibly newer than the reply.
   if (target.check_path(reply.start) != Validity::valid) return;
   Objects stale;
   if (const auto file = core_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
@@ -215,8 +217,8 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
-  // Delete the entry, because the mark alone is not enough. If the read was denied, a listing that still shows the
-  // file's version could confirm the entry again.
+  // Delete the entry, because forcing its revalidation with a mark is not enough. If the backend has denied the read, a
+  // listing that still shows the file's version could revalidate the entry.
   core_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
@@ -226,8 +228,8 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {
   if (reply.finding == Finding::directory || reply.finding == Finding::file_or_directory) return;
   bool was_directory = directories_.validity_of(target.path) != Validity::revalidate_before_serving;
-  // Only an absence contradicts a cached listing of the path. A file or a denial does not, because an object store can
-  // have a file and a directory with the same name.
+  // If the path has a cached listing, only a reply that says "absent" or "no directory" contradicts it. A reply that
+  // shows a file or denies access does not, because an object store can have a file and a directory with the same name.
   if (!was_directory && (reply.finding == Finding::absent || reply.finding == Finding::no_directory)) {
     was_directory = peek(ctx, target, ObjectKind::listing, reach_of(ctx)).has_value();
   }
@@ -301,8 +303,9 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
     child.make_current_like(target);
     const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
     if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
-    // In an exclusive mount, revalidate the first file that differs, because a listing cannot prove an outside change
-    // of a file. One proof makes all processes revalidate their entries, so the other files are only added to the mark.
+    // The listing shows another version than the cached file has, but a listing cannot prove an outside change of a
+    // file. An exclusive mount therefore revalidates the first such file. One proven change makes all processes
+    // revalidate their entries, so the other files are only added to `stale`.
     if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry) == Revalidation::renewed) continue;
     stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
   }
@@ -322,9 +325,12 @@ bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> dir
     directories.pop_back();
     const Result<std::vector<FileInfo>> entries =
         mount_.backend().read_internal_dir(ctx, directory, {.max_entries = kMaxChangedChildren});
-    if (!entries && is_absence(entries.error().code)) continue;         // it may have held a lock that was released
-    if (!entries) return entries.error().code == ErrorCode::too_large;  // any other error proves nothing
-    if (entries->empty()) return true;                                  // an empty directory was created on purpose
+    // The directory may have existed only for a lock file, which has been deleted since.
+    if (!entries && is_absence(entries.error().code)) continue;
+    // More entries than the limit count as content of another program. Any other error proves nothing.
+    if (!entries) return entries.error().code == ErrorCode::too_large;
+    // An empty directory is not a side effect of RAGFS's own files, so a program has created it on purpose.
+    if (entries->empty()) return true;
     for (const FileInfo& entry : *entries) {
       Result<Path> child = Path::join(directory, entry.name);
       if (!child || outside_.is_own_file(*child)) continue;

@@ -45,7 +45,8 @@ class ReplyChecker {
   // For a caller that reads a file itself: begin_read() precedes the read, and check_read() follows it.
   struct PendingRead {
     Stamp start;
-    // The file's entry from before the read, saved because the read's fill replaces it. Set only in an exclusive mount.
+    // The file's cached entry from before the read, saved because the read's fill replaces it. Set only in an exclusive
+    // mount.
     std::optional<CacheHit> entry;
   };
   PendingRead begin_read(const Context& ctx, const CachePath& target) const;
@@ -54,21 +55,23 @@ class ReplyChecker {
 
  private:
   enum class Finding : uint8_t { nothing, file, directory, file_or_directory, absent, no_directory, denied };
-  // What one reply says about its path.
+  // What one reply of the backend says about the requested path.
   struct Reply {
     Stamp start;
     Finding finding = Finding::nothing;
     // The hash of a file's version. It is 0 if the file has no version, or if the file may be listed but not read.
     uint64_t version_hash = 0;
   };
-  using Objects = std::vector<ObjectId>;  // the contradicted entries, which are named together in one mark
+  // The IDs of the entries that a reply contradicts. One mark in the log forces the revalidation of all of them.
+  using Objects = std::vector<ObjectId>;
 
   static Finding finding_of(const Error& error);
   static Reply reply_of(Stamp start, const FlaggedResult<std::string>& version);
-  // Whether the reply contradicts this entry of the parent's listing.
+  // True if the backend's reply contradicts `listed`, the path's attributes in the cached listing of its parent.
   static bool contradicts(const Reply& reply, const FileInfo& listed);
 
-  // Call this before the backend call. Returns an empty stamp if the reply need not be compared with the cache.
+  // Call this before the backend call. Returns the current stamp and time. The stamp is empty if the reply need not be
+  // compared with the cache.
   ReadStart begin(const Context& ctx, const CachePath& target) const;
   // Returns the cached entry if the log shows that it is valid, even if its age requires a revalidation. An entry whose
   // TTL has expired is not returned.
@@ -83,7 +86,8 @@ class ReplyChecker {
   void compare_children(const Context& ctx, const CachePath& target, const std::vector<FileInfo>& entries,
                         Objects& stale);
   void announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry, Stamp start);
-  // True if these directories are proven to hold more than RAGFS's own files. Lists a bounded number of directories.
+  // True if these directories are proven to contain anything besides RAGFS's own files, such as lock files. It lists at
+  // most 32 directories in the backend.
   bool has_foreign_content(const Context& ctx, std::vector<Path> directories) const;
   void mark(const CachePath& target, const Objects& stale) const;
 

@@ -39,7 +39,8 @@ class PinnedTree {
       }
       const PackedEntry entry = listing.view.packed_entry(level.next++);
       if (options_.node_limit) {
-        if (is_shown(entry) && ++nodes == *options_.node_limit) return true;  // emit() ends here too
+        // The output stops at `node_limit` entries, so emit() needs no further listings.
+        if (is_shown(entry) && ++nodes == *options_.node_limit) return true;
       } else if (entry.kind != FileKind::directory) {
         level.next = listing.view.size();  // directories are sorted first
       }
@@ -119,7 +120,7 @@ class PinnedTree {
   ReadPath& reads_;
   const TreeOptions& options_;
   std::vector<Listing> listings_;  // in depth-first order
-  size_t entries_ = 0;             // in all of listings_
+  size_t entries_ = 0;             // the total number of directory entries in listings_
 };
 
 }  // namespace
@@ -137,8 +138,8 @@ class TreeWalker::CachedSource : public WalkSource {
 
   // If the listing of `root` is not cached, this may list the subtree recursively instead of listing only `root`.
   Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
-    // The most requests for a grep's first recursive listing. In a larger tree, the walk fetches the remaining
-    // directories later.
+    // A grep begins with a recursive listing, which may use at most this many requests. In a larger tree, the walk
+    // fetches the remaining directories later.
     constexpr size_t kGrepRequests = 2;
     const bool is_grep = reach == WalkReach::all_files;
     if (!fs().traits().costs.lists_subtrees) return Listings();
@@ -248,8 +249,8 @@ class TreeWalker::SearchSource final : public CachedSource {
     if (mode_ == Mode::fill) {
       if (std::optional<Bytes> hit = walker_.try_read_for_grep(context, file)) return std::move(*hit).slice(0, size);
     }
-    // Leave a miss to the batched reads. A batch sends more requests at once than the search threads, one per CPU,
-    // could.
+    // Do not read an uncached file here, but leave it for a later batch of reads. A batch sends more requests at once
+    // than the search threads could, because there is only one of them per CPU.
     if (reads_batches_) return std::nullopt;
     Result<Bytes> data = read_file(context, file, 0, size);
     return data ? std::optional(*std::move(data)) : std::nullopt;
@@ -290,7 +291,7 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
     return mount_.backend().tree(ctx, path, options);
   }
   CachedSource source(*this, ctx);
-  // Prefetcher prefetches the abstracts of the first `wanted` directories of the result.
+  // The Prefetcher will load the summary files (.abstract.md) of the first `wanted` directories of the result.
   const size_t wanted = prefetcher_ != nullptr && !ctx.bypass.cache ? prefetcher_->begin_tree(path) : 0;
   if (wanted == 0) return walk_tree(source, path, options);
   std::vector<Path> directories;

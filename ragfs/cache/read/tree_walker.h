@@ -25,12 +25,12 @@ class TreeWalker {
   TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
              PathHints& hints, const MountCacheConfig& config, bool has_memory_tier, Prefetcher* prefetcher);
 
-  // As in FileSystem.
+  // The following methods behave like the FileSystem methods of the same names.
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink);
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern, const GlobOptions& options);
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink);
-  // As ragfs::walk().
+  // Traverses the tree at `root` like ragfs::walk(), with the listings from the cache.
   Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit);
 
  private:

@@ -13,9 +13,10 @@
 namespace ragfs {
 namespace {
 
-// A listing is not updated when its size reaches a multiple of this number, so it stays invalid until a reader lists
-// the directory again. Each update copies the whole listing. Without this limit, importing many files into one
-// directory would take quadratic time, even if the listing is never read.
+// A write normally adds its file to the cached listing. It does not when the number of entries reaches a multiple of
+// this number, so the listing then stays invalid until a reader lists the directory again. Each update copies the whole
+// listing. Without this limit, importing many files into one directory would take quadratic time, even if the listing
+// is never read.
 constexpr size_t kDropEveryEntries = 1'000;
 constexpr int64_t kListingPollTimeoutMs = 100;
 
@@ -43,8 +44,8 @@ void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
   }
 }
 
-// Stores an updated listing only in the near cache. The remote provider does not get it, because the write would wait
-// for one round trip per ancestor.
+// Stores an updated listing only in the near cache, which is in this process's memory. The remote provider does not get
+// it, because the write would wait for one round trip per ancestor.
 void store_near_listing(CacheCore& core, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
                         std::string_view packed) {
   const std::string header =
@@ -90,7 +91,8 @@ ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, PathView p
 bool ListingUpdate::collect() {
   for (size_t depth = 1; depth <= path_.depth(); ++depth) {
     const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
-    // Listings omit internal names. Only the mutation of a lock file is handled, by on_lock_file().
+    // Give up if the path contains the name of one of RAGFS's internal files, because listings omit such names. The
+    // exception is a mutation of a lock file itself, which on_lock_file() handles.
     const bool is_own_lock_file = child == path_ && is_lock_file_name(child.name());
     if (is_internal_name(child.name()) && !is_own_lock_file) return false;
     if (!collect_parent_of(child)) return false;
@@ -118,7 +120,7 @@ bool ListingUpdate::collect_parent_of(PathView child) {
   const bool is_file = entry && !entry->is_dir();
   if (is_file && !is_target) return false;
 
-  // The deepest cached listing decides, so these replace the findings from further up.
+  // The listing closest to the path is the most informative, so overwrite the findings from the listings further up.
   const int64_t time_ns = hit->envelope.info.filled_at_ns;
   found_.old_listing = hit->needs_revalidation_after_serving() ? std::optional(dir) : std::nullopt;
   found_.has_parent = is_target || (entry && child == path_.parent());
@@ -134,16 +136,17 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
   return listing.stamp >= log_.last_gap_or_foreign_mark();
 }
 
-// The view has applied all log items up to this mutation's commit, and that commit is one change of the listing. A
-// second change therefore comes from another mutation. A mutation that commits later needs no test here, because it
-// invalidates the updated listing as usual.
+// Tests that no other mutation has changed the listing of `dir`. The view has applied all log items up to this
+// mutation's commit, and that commit is one change of the listing. A second change therefore comes from another
+// mutation. A mutation that commits later needs no test here, because it invalidates the updated listing as usual.
 bool ListingUpdate::was_alone_in(PathView dir) const {
   const CachePath target = mount_.cache_path(dir);
   if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position)) {
     return false;
   }
   if (dir != path_ && target.check_own(ObjectKind::file, before_) != Validity::valid) return false;
-  return target.check_subtrees(before_) == Validity::valid;  // also checks the epoch and the floor
+  // The test also fails if the epoch has changed or if `before_` is below the floor.
+  return target.check_subtrees(before_) == Validity::valid;
 }
 
 bool ListingUpdate::may_store(Stamp commit) const {
@@ -195,14 +198,15 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // If a cached listing showed that the path was absent, give the new empty listing the age of that listing. The
-  // backend may have received CreationHints::is_absent, in which case it has not itself looked for keys below the path.
+  // backend may have relied on that listing (CreationHints::is_absent), and then has not itself looked for keys below
+  // the path.
   store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
                         {});
 }
 
 void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {
   if (!may_store(commit)) return;
-  bool child_exists = exists;  // a key is known to remain at or below `listing.child`
+  bool child_exists = exists;  // true if an S3 key certainly still exists at or below `listing.child`
   for (const Listing& listing : listings_ | std::views::reverse) {
     if (!listing.cached) continue;
     if (!was_alone_in(listing.dir)) return;

@@ -27,18 +27,19 @@ namespace ragfs {
 
 class ListingUpdate {
  public:
-  // What the deepest cached listing above the path shows.
+  // What the cached listing of the closest ancestor says about the path of the mutation.
   struct Findings {
     std::optional<Stamp> stamp;           // the stamp at which the listing was valid; empty if none was looked up
     std::optional<PathView> old_listing;  // the listing's directory, if the listing needs a revalidation
-    std::optional<int64_t> absent_at_ns;  // when it was listed, if it lacks the path or one of its ancestors
-    std::optional<FileKind> kind;         // the kind of the path, if the listing contains the path itself
-    bool has_parent = false;              // the parent is a directory
+    // If the listing shows that the path is absent, this is the time at which the backend was listed.
+    std::optional<int64_t> absent_at_ns;
+    std::optional<FileKind> kind;  // the kind of the path, if the listing contains the path itself
+    bool has_parent = false;       // true if the listing shows that the path's parent is a directory
   };
 
-  // Call this while holding the mutation's locks, before appending its intent. It may poll the log. The arguments must
-  // outlive this object.
-  // `kind` is `listing` if the mutation creates a directory, and otherwise `file`.
+  // Collects the cached listings above `path`. Call this while holding the mutation's locks, before appending its
+  // intent. It may poll the log. The arguments must outlive this object. `kind` is `listing` if the mutation creates a
+  // directory, and otherwise `file`.
   ListingUpdate(MountCacheState& mount, CacheCore& core, PathView path, ObjectKind kind);
 
   const Findings& findings() const { return found_; }
@@ -46,7 +47,8 @@ class ListingUpdate {
   // If the mutation has succeeded, call on_written() or on_mkdir() after Mutation::publish() to store the updated
   // listings. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
-  // Also stores the empty listing of the new directory. `began_ns`: CacheClock::now_ns() before the backend call.
+  // Adds a new directory to the cached listings above it, and also stores its own empty listing. `began_ns`:
+  // CacheClock::now_ns() before the backend call.
   void on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns);
   // After any mutation of a lock file, call this instead of on_written() or on_mkdir(). `exists` is true if the lock
   // file certainly exists after the mutation.
@@ -55,16 +57,16 @@ class ListingUpdate {
  private:
   struct Listing {
     PathView dir;
-    PathView child;                     // the entry of `dir` that is the path or contains it
+    PathView child;                     // the child of `dir` that is the mutated path or contains it
     std::optional<CacheHit> cached;     // empty if the mutation creates `dir`
     std::optional<FileInfo> old_entry;  // the entry of `child` in the listing before the mutation
     int64_t time_ns;
   };
 
   // Collects the cached listings above the path. Returns false if a listing shows that an ancestor is not a directory,
-  // or if the path contains an internal name, which listings omit.
+  // or if the path contains the name of one of RAGFS's internal files, which listings omit.
   bool collect();
-  // One level of collect(). `child` is the path or one of its ancestors.
+  // Collects the cached listing of the parent of `child`, which is the mutated path or one of its ancestors.
   bool collect_parent_of(PathView child);
   bool may_update(const EnvelopeInfo& listing) const;
   // False if the view of the log may have missed a change since this object was constructed.
@@ -73,7 +75,8 @@ class ListingUpdate {
   void restamp(const Context& ctx, const Listing& listing, Stamp commit);
   // True if only this mutation has changed the listing of `dir` since the constructor.
   bool was_alone_in(PathView dir) const;
-  // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
+  // Adds `entry`, the new attributes of the mutated path, to the cached listings above it. Returns false, and stores
+  // nothing, if those listings may be outdated.
   bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
 
   MountCacheState& mount_;

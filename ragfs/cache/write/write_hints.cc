@@ -8,7 +8,8 @@ namespace {
 constexpr int64_t kHintPollTimeoutMs = 100;
 
 // Returns the cached entry of the file, even if it needs a revalidation. It looks only in this process's memory,
-// because a hint is not worth a request to the backend or to a remote provider.
+// because the entry only helps the write to skip a check, which is not worth a request to the backend or to a remote
+// provider.
 std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader, PathView path) {
   if (!mount.serves(path, ObjectKind::file) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
   return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
@@ -45,9 +46,9 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   if (answers_checks) old_listing_ = listed.old_listing;
 }
 
-// This mutation's own intent has changed the log's records of the file and of the listings above it, so those records
-// cannot reveal another mutation. Each hint is therefore tested against other records, which every conflicting mutation
-// changes too.
+// A hint is a cached fact that lets the backend skip a check, so it is dropped if another mutation may have made it
+// false. The log's state of the file and of the listings above it cannot show that, because this mutation's own intent
+// has changed it. Each hint is therefore tested against other objects that every conflicting mutation names in the log.
 CreationHints WriteHints::hints() const {
   const CachePath target = mount_.cache_path(path_);
   if (target.check_subtrees(before_) != Validity::valid) return {};

@@ -2,7 +2,8 @@
 //
 // Before it stores a key, the backend checks that the path is not a directory and that no ancestor is a file. A hint
 // lets the backend skip such a check, but never makes the check fail. If a cached entry shows a conflict, no hint is
-// given, so only the backend refuses a mutation. The table shows which entries may supply which hints:
+// given, so only the backend refuses a mutation. The table shows which cached entries may supply which hints, for each
+// type of mount:
 //
 //   mount       the path is no directory    the parent is a directory, the path is absent
 //   exclusive   any entry that is served    any entry that is served
@@ -20,26 +21,28 @@ namespace ragfs {
 
 class WriteHints {
  public:
-  // Call this while holding the mutation's locks, before appending its intent. It may poll the log. `mount` and the
-  // text of `path` must outlive this object.
+  // Collects what the cache knows about `path`. Call this while holding the mutation's locks, before appending its
+  // intent. It may poll the log. `mount` and the text of `path` must outlive this object.
   WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
              PathView path, const ListingUpdate::Findings& listed);
 
-  // Call this after appending the intent. Returns the hints, except for those that another mutation may have made false
-  // since this object was constructed. For example, the intent may have had to wait for a rename to this path.
+  // Call this after appending the intent. Returns the cached facts that let the backend skip its checks of the path,
+  // except for those that another mutation may have made false since this object was constructed. For example, the
+  // intent may have had to wait for a rename to this path.
   CreationHints hints() const;
   // Call this after appending the intent. Returns what the cache knows about the file that the write replaces. For a
   // write with a `condition`, the result contains the cached version only if the entry is recent and no mutation has
-  // changed the file since. A condition on the ETag cannot replace this test: all empty files have the same ETag, and
-  // MinIO ignores the condition if the file is missing.
+  // changed the file since. The backend's own condition on the ETag cannot replace this test: all empty files have the
+  // same ETag, and MinIO ignores the condition if the file is missing.
   CachedTarget target(const VersionCondition& condition) const;
-  // Call this after the mutation. If the hints came from a listing that needs a revalidation, queues that revalidation.
+  // Call this after the mutation. If the facts that were passed to the backend came from a listing that needs a
+  // revalidation, queues that revalidation.
   void check_old_listing() const;
 
  private:
   MountCacheState& mount_;
   PathView path_;
-  Stamp before_;  // the cached entries behind the hints were valid at this stamp
+  Stamp before_;  // the entries from which `hints_` was derived were valid at this stamp
   CreationHints hints_;
   CachedTarget target_;
   bool is_version_recent_ = false;

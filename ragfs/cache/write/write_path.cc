@@ -61,7 +61,7 @@ bool may_apply_late(const R& result) {
 
 // The summary of a backend call's results.
 struct BackendOutcome {
-  bool succeeded = false;  // for at least one path
+  bool succeeded = false;  // true if the call has succeeded for at least one path
   bool aliased = false;
   bool may_apply_late = false;
 
@@ -186,7 +186,7 @@ class WritePath::Write {
 
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.core_.config().mutation_deadline(ctx_.deadline);
-    // Without directory markers, a mkdir stores nothing that a listing would show.
+    // A mkdir adds an entry to the listings only if the object store writes a marker key for each directory.
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
     RAGFS_RETURN_IF_ERROR(mutation_.lock(deadline));
@@ -207,8 +207,8 @@ class WritePath::Write {
 
   void add_batch_hints(std::span<const Change> changes) {
     for (const Change& change : changes) {
-      // Give up the remaining hints if the view of the log is not current, because each item could then wait for a
-      // poll.
+      // Collect no cached facts (hints) for the remaining items if the view of the log is not current, because each
+      // item could then wait for a poll of the log.
       if (!writes_.mount_.cache_path(change.path).is_current()) return;
       add_hints(change.path, ListingUpdate(writes_.mount_, writes_.core_, change.path, ObjectKind::file));
     }
@@ -227,17 +227,18 @@ class WritePath::Write {
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  // In an exclusive mount, the wait for late requests is normally deferred until the unmount or the exit. If the mount
-  // has already been removed, this mutation waits itself. unmount() first sets is_unmounted() and then reads the end of
-  // the deferred wait, whereas a mutation first extends that wait and then reads is_unmounted(). At least one of the
-  // two therefore waits.
+  // A late request is an unanswered request that the backend could still apply. In an exclusive mount, the wait for
+  // such requests is normally deferred until the unmount or the exit. If the mount has already been removed, this
+  // mutation waits itself. unmount() first sets is_unmounted() and then reads the end of the deferred wait, whereas a
+  // mutation first extends that wait and then reads is_unmounted(). At least one of the two therefore waits.
   Result<void> wait_for_late_requests() {
     if (writes_.mount_.is_unmounted())
       mutation_.extend_wait(writes_.mount_.identity()->coordinator->deferred_wait_end());
     return mutation_.wait_for_late_requests(ctx_.deadline);
   }
 
-  // The mutation of a lock file never waits for late requests, because the lock's token could expire during the wait.
+  // The mutation of a lock file never waits for unanswered requests that the backend could still apply, because the
+  // lock's token could expire during the wait.
   bool needs_late_request_wait(const BackendOutcome& outcome) const {
     return outcome.succeeded && outcome.may_apply_late && !is_lock_file_;
   }
@@ -268,8 +269,9 @@ class WritePath::Write {
     }
   }
 
-  // Returns the values to store. Also records the written versions in OwnWrites. This must happen before the commit,
-  // because OutsideChanges uses them right after the commit to recognize this process's own writes.
+  // Returns the written contents that should be cached. Also records the written versions in OwnWrites. This must
+  // happen before the commit, because OutsideChanges uses them right after the commit to recognize this process's own
+  // writes.
   std::vector<NewValue> collect_values(std::span<const Change> changes, std::span<const Result<WriteResult>> results,
                                        int64_t began_ns) const {
     BackendCacheState& identity = *writes_.mount_.identity();
@@ -290,7 +292,9 @@ class WritePath::Write {
   const Context& ctx_;
   Mutation mutation_;
   std::optional<ListingUpdate> listings_;  // set for a single file write, mkdir or lock file in an object store
-  std::vector<WriteHints> hints_;          // hints_[i] belongs to change i; later changes may have no hints
+  // hints_[i] holds what the cache knows about the path of change i. The vector may be shorter than the list of
+  // changes.
+  std::vector<WriteHints> hints_;
   bool is_lock_file_ = false;
   std::optional<Stamp> final_commit_;
 };
@@ -298,7 +302,8 @@ class WritePath::Write {
 // --- Operations on one path ---
 
 FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
-  // In an object store, create the file with write(), because the backend's create() accepts no hints.
+  // In an object store, create the file with write(), because the backend's create() accepts no hints, the cached facts
+  // that let it skip its checks of the path.
   if (directories_.uses_known_paths()) {
     const Result<WriteResult> written = write(ctx, path, "", 0, WriteFlag::create_new, {});
     FlaggedResult<void> created = drop_value(written);
@@ -420,7 +425,7 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
                                       const VersionCondition& condition) {
-  // This stat only decides whether the provider is later swept for the invalid entries below the two paths. The
+  // This stat only decides whether the provider is later searched for the invalid entries below the two paths. The
   // validity of entries does not depend on its result, so it may run before the locks are taken.
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
@@ -454,7 +459,8 @@ Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView 
   Write write(*this, ctx, std::move(plan));
   return write.run(to, [&](const Context& locked) -> Result<WriteResult> {
     if (!mount_.answers_write_checks() || !directories_.uses_known_paths()) return backend_.copy(locked, from, to);
-    // Use a batch of one item, because the backend's copy() accepts no hints.
+    // Use a batch of one item, because the backend's copy() accepts no hints, the cached facts that let it skip its
+    // checks of the path.
     CopyItem item(from, to);
     item.hints = write.hinted(item.hints);
     return std::move(backend_.copy_many(locked, {&item, 1}).front());
@@ -539,9 +545,10 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 
 // --- Symlinks ---
 
-// Only the commit names the returned directory; the intent did not. Reads that overlap the mutation may therefore see
-// the old or the new state, but reads that start after the mutation see the new state. If the directory cannot be
-// determined, the result is the root of the mount.
+// Returns the directory that really contains a change that was made through a symlink or another alias. Only the commit
+// names that directory; the intent did not. Reads that overlap the mutation may therefore see the old or the new state,
+// but reads that start after the mutation see the new state. If the directory cannot be determined, the result is the
+// root of the mount.
 Path WritePath::real_directory(const Context& ctx, PathView path) const {
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
   // For /link/file, the change is in the directory that /link points to. The change may be anywhere in two cases: the

@@ -33,7 +33,8 @@ class WritePath {
         lock_files_(lock_files),
         prefetcher_(prefetcher) {}
 
-  // As in FileSystem, with the additional errors of Mutation.
+  // The following methods behave like the FileSystem methods of the same names. They can also fail with the errors of
+  // the class Mutation (mutation.h).
   FlaggedResult<void> create(const Context& ctx, PathView path);
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints);
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
@@ -74,14 +75,14 @@ class WritePath {
 
   MutationPlan new_plan() const { return MutationPlan(*mount_.identity(), backend_.traits()); }
   // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates.
-  MutationPlan plan_file(PathView target) const;      // for an operation that creates or changes a file
-  MutationPlan plan_path(PathView target) const;      // `target` may be a directory, so its listing is affected
+  MutationPlan plan_file(PathView target) const;  // for an operation that creates or changes a file
+  MutationPlan plan_path(PathView target) const;  // also invalidates the listing of `target`, which may be a directory
   MutationPlan plan_creation(PathView target) const;  // like plan_path(), for an operation that removes nothing
-  MutationPlan plan_subtree(PathView path) const;     // locks and affects everything at and below the path
-  // Adds one copy to `plan`. The source gets a shared lock and is not affected.
+  MutationPlan plan_subtree(PathView path) const;     // locks and invalidates everything at and below the path
+  // Adds one copy to `plan`. The source gets a shared lock, and its entry stays valid.
   static void plan_copy(PathView source, PathView target, MutationPlan& plan);
 
-  // The value to store after a whole-file write, if the policy admits it.
+  // Returns the content to cache after a whole-file write, or nullopt if it may not be cached.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
   // Call this if the backend has reported `path` as aliased (ResultFlags::aliased), for example because of a symlink.
   // Returns the directory of this mount that contains the real location of the change, which the plan did not cover.
