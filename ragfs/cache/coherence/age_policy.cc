@@ -15,7 +15,7 @@ bool AgePolicy::is_meant_exclusive() const {
          !tree_.coordinator->is_in_upgrade_period();
 }
 
-// Not inlined, because most hits do not call it: it is needed only for entries that are older than `revalidate_ms`.
+// Not inlined, because most hits do not call it: classify() needs it only for entries older than `revalidate_ms`.
 [[gnu::noinline]] bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
   return may_be_unchecked(time_ns) && !is_in_system_directory(path) &&
          !may_have_late_write(path, time_ns, LateEffect::direct);

@@ -55,7 +55,8 @@ struct BackendCacheState {
     return object_id_of(KeySpace::key_hash(kind, identity_hash, path), kind);
   }
 
-  // A hash of the backend identity that is stable across runs. The key and the header of each entry contain it.
+  // A hash of the backend identity that is stable across runs. Each entry's key depends on it, and each entry's header
+  // contains it.
   const uint64_t identity_hash;
   // The seed of the path hash CachePath::absence_id(). The negative cache stores only that hash and not the path, so
   // the seed is secret. Otherwise users could construct two paths with the same hash.

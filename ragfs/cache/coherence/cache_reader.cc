@@ -90,9 +90,9 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
-  // Even if the log reports a listing as changed, look for a confirmation, a record that the listing's version was
-  // found to be current later. In an object store, a write invalidates the listings of all its ancestors, although most
-  // of those listings stay the same.
+  // A confirmation records that an entry's version was still current at a later stamp. Look for one even if the log
+  // reports a listing as changed. In an object store, a write invalidates the listings of all its ancestors, although
+  // most of those listings stay the same.
   const bool may_confirm =
       validity == Validity::revalidate_after_serving || needs_revalidation(validity) ||
       (validity == Validity::changed && entry.info.kind == ObjectKind::listing && !has_changed_subtree(at, entry.info));

@@ -40,7 +40,7 @@ InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const C
 
 Deadline InvalidationWorker::run() {
   while (std::optional<Retry> retry = take_due_retry()) attempt(*retry);
-  // Delete the invalid entries of removed subtrees. After an error, these subtrees stay queued for the next attempt.
+  // A sweep deletes invalid entries. If it fails, the removed subtrees that caused it stay queued for the next sweep.
   if (is_sweep_due()) (void)sweep();
   const MutexLock lock(mutex_);
   if (retries_.empty() && unswept_.empty()) return Deadline::never();

@@ -89,9 +89,9 @@ std::vector<ObjectId> MutationPlan::chain() const {
   std::vector<ObjectId> ids;
   PathView dir = common_ancestor();
   if (!dir.is_root() && affects(dir, ObjectKind::file)) {
-    // The mutation changes `dir` itself, so the list of the enclosing directories' listings continues at its parent. A
-    // ChainMarker in that list tells readers how the listings after it may change. If `dir` is an ordinary file, no
-    // marker precedes the parent's listing, which means that this listing may have changed in any way.
+    // The mutation changes `dir` itself, so continue with the listing of its parent. A ChainMarker in `ids` tells
+    // readers how the listings after the marker may change. If `dir` is an ordinary file, no marker precedes the
+    // parent's listing, which means that this listing may have changed in any way.
     if (is_lock_file(dir)) {
       ids = {std::to_underlying(ChainMarker::child_is_unlisted)};
     } else if (affects(dir, ObjectKind::listing)) {

@@ -15,7 +15,7 @@ Stamp stamp_of(const Header& entry) {
   return {entry.epoch, entry.stamp};
 }
 
-// Returns whether `entry` may be served, according to the log and to its age. `at` must belong to a mount. `by_log` is
+// Returns the validity of `entry` according to the log and to the entry's age. `at` must belong to a mount. `by_log` is
 // the result of comparing the entry's stamp with the logged changes of its object and of the enclosing subtrees. An
 // entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
 template <typename Header>

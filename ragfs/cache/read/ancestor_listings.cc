@@ -19,8 +19,8 @@ constexpr size_t kMaxAncestors = 8;  // the number of ancestors that are searche
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
-// After an attempt to list a directory has failed or could not be cached, this many misses must occur in the directory
-// before the next attempt.
+// If listing a directory has failed, or if the result could not be cached, this many misses must occur in the directory
+// before it is listed again.
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
 constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
@@ -157,8 +157,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
   const Stamp start = target.view().now();
   CachedStat answer = fetch_upward(ctx, path, dir);
   if (says_directory(answer)) {
-    // Do not trust the listing if the path was mutated while the backend was listed. MinIO lists the name of a file as
-    // a directory while it creates or deletes that file.
+    // Do not trust the listing if the path was mutated while its parent was being listed. MinIO lists the name of a
+    // file as a directory while it creates or deletes that file.
     if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
     // Call find() only because it adds the directory to KnownDirectories. Adding needs a stamp, which the cached copy
     // of the listing has, but the result of fetch_upward() does not.
@@ -237,8 +237,9 @@ void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
 Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
                                                       uint32_t limit) {
   if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
-  // Do not list the directory while one of its children is being mutated, because the listing could not be stored. The
-  // exception is a mutation inside a subdirectory, after which recheck_listing() can still use the listing.
+  // Do not list the directory while a running mutation affects its listing, because the listing could not be stored.
+  // The exception is a mutation after which recheck_listing() may still reuse the listing, such as a write inside a
+  // subdirectory.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Validity::open_intent && !may_pass_recheck(dir, now)) {
     return fail_at(ErrorCode::would_block, dir.path);

@@ -19,8 +19,9 @@
 namespace ragfs {
 namespace {
 
-// A reader whose view of the log is not current cannot join a running backend read, which may have missed a mutation.
-// It waits up to this long for that read to end, and then shares the next read with the other readers that have waited.
+// A reader whose view of the log is not current cannot join a running backend read, because that read may have missed a
+// mutation. With a remote backend, the reader waits up to this long for that read to end, and then shares the next read
+// with the other readers that have waited.
 constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
 constexpr int kMaxRepeatedListings = 2;
 
@@ -163,8 +164,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
-    // Without a log, do not join a backend read that is already running. Only a read that begins after this call is
-    // known to include every completed mutation.
+    // Without a log, do not join a backend read that is already running. Only a read that begins after the start of
+    // this call is known to include every completed mutation.
     std::shared_ptr<Flight<T>> too_early;
     if (!has_stamp(start) && rule_enabled(Rule::kNoJoinWithoutLog)) {
       const int64_t wait_ns = std::min(kMaxWaitForNextFlightNs, ctx.deadline.remaining_ns() / 4);
@@ -425,10 +426,10 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
     // Without a stamp and without a version, do not store the entry: neither the log nor the backend could ever confirm
     // it.
     if (meta.version.empty()) return;
-    // The comparison also matches a mutation that is still running.
   } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {
-    // A mutation has intervened, so the result is normally discarded. Store a listing anyway if recheck_listing() may
-    // be able to use it. Otherwise a large directory whose subdirectories change all the time would never be cached.
+    // A mutation has committed since the fill began, or is still running, so the result is normally discarded. Store a
+    // listing anyway if recheck_listing() may be able to use it. Otherwise a large directory whose subdirectories
+    // change all the time would never be cached.
     const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
     if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   }

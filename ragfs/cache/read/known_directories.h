@@ -37,8 +37,9 @@ class KnownDirectories {
   KnownDirectories(const MountCacheState& mount, const CacheClock& clock, bool has_markers);
 
   bool is_enabled() const { return (needs_known_paths_ || has_stable_directories_) && mount_.uses_cache(); }
-  // True if a directory exists only while it has a key, as in an object store, and the cache is on. The table then
-  // needs an existing path below each directory as proof, so mutations should call on_written() and on_mkdir().
+  // True if the cache is on and the backend is an object store, where a directory exists only while it has a key. The
+  // table then needs an existing path at or below each directory as proof, so mutations should call on_written() and
+  // on_mkdir().
   bool uses_known_paths() const { return needs_known_paths_ && mount_.uses_cache(); }
   bool has_markers() const { return has_markers_; }
   bool includes_root() const { return has_stable_directories_; }
@@ -70,7 +71,7 @@ class KnownDirectories {
     int64_t time_ns;
     Path known_path;
     Stamp known_path_stamp;
-    // True if only a write into the directory showed it; only expectation_of() uses such an entry.
+    // True if the directory is known only from a write into it. Only expectation_of() uses such an entry.
     bool is_hint = false;
   };
   struct Found {

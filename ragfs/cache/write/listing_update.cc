@@ -13,10 +13,10 @@
 namespace ragfs {
 namespace {
 
-// A write normally adds its file to the cached listing. It does not when the number of entries reaches a multiple of
-// this number, so the listing then stays invalid until a reader lists the directory again. Each update copies the whole
-// listing. Without this limit, importing many files into one directory would take quadratic time, even if the listing
-// is never read.
+// A write normally adds its file to the cached listing. It skips that update if the number of entries would reach a
+// multiple of this number, and the listing then stays invalid until a reader lists the directory again. Each update
+// copies the whole listing. Without this limit, importing many files into one directory would take quadratic time, even
+// if the listing is never read.
 constexpr size_t kDropEveryEntries = 1'000;
 constexpr int64_t kListingPollTimeoutMs = 100;
 

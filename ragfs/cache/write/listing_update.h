@@ -27,11 +27,11 @@ namespace ragfs {
 
 class ListingUpdate {
  public:
-  // What the cached listing of the closest ancestor says about the path of the mutation.
+  // What the deepest cached listing above the mutation's path says about that path.
   struct Findings {
     std::optional<Stamp> stamp;           // the stamp at which the listing was valid; empty if none was looked up
     std::optional<PathView> old_listing;  // the listing's directory, if the listing needs a revalidation
-    // If the listing shows that the path is absent, this is the time at which the backend was listed.
+    // If the listing shows that the path is absent, this is the time at which the listing was read from the backend.
     std::optional<int64_t> absent_at_ns;
     std::optional<FileKind> kind;  // the kind of the path, if the listing contains the path itself
     bool has_parent = false;       // true if the listing shows that the path's parent is a directory

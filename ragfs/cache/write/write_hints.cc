@@ -7,8 +7,8 @@ namespace {
 
 constexpr int64_t kHintPollTimeoutMs = 100;
 
-// Returns the cached entry of the file, even if it needs a revalidation. It looks only in this process's memory,
-// because the entry only helps the write to skip a check, which is not worth a request to the backend or to a remote
+// Returns the cached entry of the file, even if it needs a revalidation. It looks only in this process's memory. The
+// write uses the entry only to save requests, so the entry is not worth a request to the backend or to a remote
 // provider.
 std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader, PathView path) {
   if (!mount.serves(path, ObjectKind::file) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
