@@ -12,22 +12,27 @@ struct BlockConfig {
   // Blocks are small, because a random read transfers a whole block, and because a remote provider must deliver a block
   // within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
-  // One timeout covers a whole batch of blocks from a provider. A batch gets one block for each kTimeoutPerBlockMs of
-  // that timeout, which allows for other workers that use the network at the same time.
+  // One timeout covers a whole batch of blocks from a provider, so the size of a batch depends on the timeout: one
+  // block for each kTimeoutPerBlockMs. This value allows for other workers that use the network at the same time.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
-  // A batch never has more blocks than this, so that a long timeout leaves spare time for a busy machine.
+  // One request to the provider never asks for more blocks than this, so that a long timeout leaves spare time for a
+  // busy machine.
   static constexpr int64_t kMaxBlocksPerGet = 4;
 
-  uint64_t block_bytes = 0;     // a power of two; 0 = the mount uses no blocks
-  bool is_short_lived = false;  // true in a single command, which gains nothing from keeping blocks in its own memory
-  uint64_t provider_bytes = UINT64_MAX;  // ProviderCapabilities::assumed_capacity_bytes
+  uint64_t block_bytes = 0;  // a power of two; 0 = the mount uses no blocks
+  // True in a process that runs a single command and exits. Such a process gains nothing from keeping blocks in its own
+  // memory.
+  bool is_short_lived = false;
+  uint64_t provider_bytes = UINT64_MAX;  // the assumed capacity of the provider; UINT64_MAX = no limit
   uint64_t blocks_per_get = 1;           // the blocks per request to a provider with the capability `batch_get`
 
   bool enabled() const { return block_bytes != 0; }
   // The sizes in the following comments are those for kDefaultBlockBytes.
-  uint64_t small_file_bytes() const { return 4 * block_bytes; }      // 1 MiB: only larger files have blocks
-  uint64_t segment_bytes() const { return 16 * block_bytes; }        // 4 MiB: the limit of each parallel request
-  uint64_t first_request_bytes() const { return 32 * block_bytes; }  // 8 MiB: limits a range of an unknown version
+  uint64_t small_file_bytes() const { return 4 * block_bytes; }  // 1 MiB: only larger files have blocks
+  // 4 MiB: a long read is split into parallel backend requests of at most this size.
+  uint64_t segment_bytes() const { return 16 * block_bytes; }
+  // 8 MiB: limits the range that is requested from the backend while the file's version is not known yet.
+  uint64_t first_request_bytes() const { return 32 * block_bytes; }
   uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: the read-ahead of one reader
   uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: the read-ahead of all readers together
   // At most 256 MiB: a sequential reader stores only this many bytes of a file in a remote provider. Such a provider

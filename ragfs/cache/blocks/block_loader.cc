@@ -19,12 +19,13 @@ struct BlockLoader::ExtentLoad {
   const uint64_t stream_begin;
   std::atomic<bool> is_ahead{false};
   std::atomic<bool> is_started{false};
-  Deadline expiry;  // guarded by mutex_
+  // Read-ahead data that is still unused at this time is discarded. Guarded by mutex_.
+  Deadline expiry;
   OneShotEvent done;
   // The next two members do not change after `done` has been set.
   Result<LoadedBlocks> result;
-  // True if the load has failed only because the thread that ran it timed out or was cancelled. Other readers then try
-  // again instead of returning that error.
+  // True if loading these blocks has failed only because the thread that did it timed out or was cancelled. Other
+  // readers of the blocks then try again instead of returning that error.
   bool was_abandoned = false;
 };
 

@@ -32,8 +32,8 @@ class BlockLoader {
   explicit BlockLoader(MountCacheState& mount);
   ~BlockLoader() { stop(); }
 
-  // Discards the loads of this version of the file whose data a mutation has invalidated. Every read must call it
-  // before it uses any load.
+  // Discards the running and finished loads (reads of adjacent blocks) for this version of the file, if a mutation has
+  // invalidated their data. Every read must call this method before it uses any load.
   void discard_invalid(const FileBlocks& file);
   // Starts to load the blocks of `extent` in the background, as far as BlockConfig::max_buffered_bytes() allows.
   // `stream_begin` is the offset at which the reader began to read sequentially.
@@ -45,8 +45,8 @@ class BlockLoader {
   // Call it if the backend ignores ranges, and sends the whole file for every request. From then on, a read is not
   // split into several requests, and nothing is loaded ahead.
   void set_ranges_ignored() { ranges_ignored_ = true; }
-  // Interrupts the workers and starts no new ones, but does not wait for them. Reads still work afterwards, because
-  // readers run their loads themselves.
+  // Interrupts the background threads and starts no new ones, but does not wait for them. Reads still work afterwards,
+  // because each reader then loads its blocks on its own thread.
   void stop() { stop_.request(); }
 
  private:
@@ -54,12 +54,13 @@ class BlockLoader {
   struct ExtentLoad;
 
   std::shared_ptr<ExtentLoad> find(const FileBlocks& file, uint64_t offset) const RAGFS_REQUIRES(mutex_);
-  // Adds a load that starts at `extent.begin`. It ends at the earliest of: the end of `extent`, the end of the segment
-  // (BlockConfig::segment_bytes()), and the start of the next existing load. The segment is no limit after
-  // set_ranges_ignored().
+  // Adds a load (a read of adjacent blocks) that starts at `extent.begin`. It ends at the earliest of: the end of
+  // `extent`, the next multiple of BlockConfig::segment_bytes(), and the start of the next existing load. The second
+  // limit does not apply after set_ranges_ignored().
   std::shared_ptr<ExtentLoad> add(const FileBlocks& file, Extent extent, uint64_t stream_begin) RAGFS_REQUIRES(mutex_);
   void remove(const std::shared_ptr<ExtentLoad>& load);
-  // Finds or adds the load that contains `extent.begin`, runs it or waits for it, and returns it. Errors: timeout.
+  // Finds or adds the load (a read of adjacent blocks) that contains `extent.begin`. Runs that load, or waits for the
+  // thread that runs it, and returns it. Errors: timeout.
   Result<std::shared_ptr<ExtentLoad>> join(const Context& ctx, const FileBlocks& file, Extent extent,
                                            uint64_t stream_begin);
   void run(const Context& ctx, const std::shared_ptr<ExtentLoad>& load);

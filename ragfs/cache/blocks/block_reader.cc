@@ -82,7 +82,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
     for (const Bytes& block : loaded->blocks) append(block.slice(rest.begin % file.block_bytes()));
     if (loaded->used_backend) {
       waited = true;
-      // Only a request that was sent during this read confirms the version. An earlier request was a read-ahead.
+      // Only a request that was sent during this read proves that the backend still has this version. A request that
+      // was sent earlier, to read ahead, does not.
       if (loaded->requested_at_ns >= start_ns) is_confirmed = true;
     } else {
       mount_.counters().add(CacheCounter::bytes_from_cache, rest.begin - before);
@@ -97,8 +98,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
 
 uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
   const auto is_continued = [&](const Stream& stream) {
-    // A read need not start exactly at the end of the stream, because the kernel sends several reads of a file in the
-    // FUSE mount at once, and they may arrive out of order.
+    // A read counts as sequential even if it does not start exactly where the previous reads ended. The kernel sends
+    // several reads of a file in the FUSE mount at once, and they may arrive out of order.
     const uint64_t slack = std::min(2 * read.size(), 8 * mount_.blocks().block_bytes);
     return stream.key_hash == key_hash && read.begin > stream.extent.begin && read.begin + slack >= stream.extent.end &&
            read.begin <= stream.extent.end + slack;

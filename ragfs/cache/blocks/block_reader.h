@@ -42,10 +42,11 @@ class BlockReader {
     Extent extent;
   };
 
-  // Adds `read` to the stream that it continues, or starts a new stream. Returns the offset at which the stream began.
+  // Adds `read` to the stream (a series of sequential reads of one file) that it continues, or starts a new stream.
+  // Returns the offset at which the stream began.
   uint64_t track(uint64_t key_hash, Extent read);
-  // Returns the error to report for a failed load. If the file has been replaced or removed, that is stale_handle. In
-  // that case, and if access was denied, it also deletes the file's cached entry.
+  // Returns the error to report after blocks could not be loaded. If the file has been replaced or removed, that error
+  // is stale_handle. In that case, and if access was denied, the method also deletes the file's cached entry.
   Error on_failure(const Context& ctx, const CachePath& target, Error error);
 
   MountCacheState& mount_;

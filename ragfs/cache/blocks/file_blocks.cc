@@ -23,7 +23,7 @@ FileBlocks::FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const Ca
       meta_(std::move(meta)),
       start_(start),
       key_(tiers.key(mount.cache_path(path), ObjectKind::file)),
-      // A block takes at most half of the provider's limit for a value, which leaves room for the envelope.
+      // A block takes at most half of the provider's size limit for a value, which leaves room for the entry's header.
       block_bytes_(std::clamp<uint64_t>(std::bit_floor(tiers.provider().capabilities().max_value_bytes / 2), 1,
                                         mount.blocks().block_bytes)),
       purges_(tiers.purges()) {
@@ -48,8 +48,9 @@ bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
   // A block that needs revalidation is accepted without a request, and no background check is queued for it. Its
   // version equals that of the file's own entry, and that entry is revalidated instead.
   if (validity != Validity::revalidate_after_serving && !needs_revalidation(validity)) return false;
-  // If the version is racy (see is_racy()), accept the block only if the backend never reuses versions. A version that
-  // is a hash of the content cannot be verified here, because one block is not the whole content.
+  // The file may have been cached so soon after a change that a further change kept its version (is_racy()). In that
+  // case, accept the block only if the backend never reuses versions. A version that is a hash of the content cannot be
+  // verified here, because one block is not the whole content.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }
 
@@ -99,7 +100,7 @@ GetResult FileBlocks::get(uint64_t offset, bool is_use, Deadline deadline) const
 
 std::vector<Bytes> FileBlocks::get_all(Extent extent, Deadline deadline) const {
   std::vector<Bytes> blocks;
-  std::vector<CacheKey> keys;  // of the blocks that the near cache lacks
+  std::vector<CacheKey> keys;  // the keys of the blocks that the near cache (NearTier) lacks
   std::vector<uint64_t> offsets;
   for (uint64_t offset = extent.begin; offset < extent.end; offset += block_bytes_) {
     const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);

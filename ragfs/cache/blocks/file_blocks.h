@@ -28,8 +28,8 @@ class FileBlocks {
   // read could combine blocks from before and after a change.
   static bool applies_to(const MountCacheState& mount, const FileMeta& meta);
 
-  // `start` must have been taken before the backend reads whose data is passed to put(). The first three arguments must
-  // outlive this object.
+  // `start` holds the stamp that put() gives to the blocks, so it must have been taken before their data was read from
+  // the backend. The first three arguments must outlive this object.
   FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, PathView path, FileMeta meta,
              const ReadStart& start);
 
@@ -42,7 +42,7 @@ class FileBlocks {
   bool is_same_version(const FileBlocks& other) const {
     return key_ == other.key_ && meta_.version == other.meta_.version;
   }
-  // True if data that was read for `other`, which has the same version, is still valid.
+  // True if blocks that were read through `other`, an object for the same version of the file, are still valid.
   bool accepts_data_of(const FileBlocks& other) const {
     return other.purges_ == purges_ && is_valid(other.describe(0));
   }
@@ -71,10 +71,11 @@ class FileBlocks {
   uint64_t size_at(uint64_t offset) const { return std::min(block_bytes_, meta_.size - offset); }
   Validity check(Stamp stamp) const;
   bool is_valid(const EnvelopeInfo& block) const;
-  // Returns the payload if `object` is the valid block at `offset`.
+  // Returns the block's data if the stored value `object` is a valid entry for the block at `offset`.
   std::optional<Bytes> accept(const std::optional<Bytes>& object, uint64_t offset, bool verify) const;
   std::optional<Bytes> get_near(const CacheKey& key, uint64_t offset, bool is_use) const;
-  // Like accept(), and copies a valid block to the near cache.
+  // Returns the block's data if `object`, a value from the provider, is a valid entry for the block at `offset`. Also
+  // copies such a block to the near cache (NearTier) in this process's memory.
   std::optional<Bytes> accept_from_provider(const CacheKey& key, const std::optional<Bytes>& object,
                                             uint64_t offset) const;
 

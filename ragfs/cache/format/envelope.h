@@ -16,7 +16,8 @@
 
 namespace ragfs {
 
-// Says which part of a file the payload of an entry holds. Entries of other kinds than `file` always have `whole`.
+// Says which part of a file the payload of an entry holds. Entries that are not files, such as listings, always have
+// the value `whole`.
 enum class FilePart : uint8_t {
   whole,
   attributes,  // no payload: the file is large, and its content is cached in blocks (ragfs/cache/blocks)
@@ -27,8 +28,10 @@ enum class FilePart : uint8_t {
 struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
   uint64_t identity_hash = 0;  // the hash of the backend identity
-  uint64_t epoch = 0;          // together with `stamp`, the entry's Stamp (coordination/log_view.h); 0 = no epoch
-  uint64_t stamp = 0;  // log position at the start of the fill; for an entry stored by a write, that of its commit
+  uint64_t epoch = 0;          // the epoch to which the log position `stamp` belongs; 0 = no epoch
+  // The position of the log at the start of the fill. An entry that a write has stored has the position of that write's
+  // commit.
+  uint64_t stamp = 0;
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;  // after this time, readers ignore the entry even if it is still stored; 0 = never
   uint64_t size = 0;          // size, mtime_ns and mode describe the file
@@ -45,15 +48,15 @@ struct DecodedEnvelope {
   std::string_view payload;
 };
 
-// The size of an envelope without its payload.
+// Returns the number of bytes that an encoded entry has in addition to its payload: the header, path and version.
 size_t envelope_overhead_bytes(const EnvelopeInfo& info);
 
 // Returns the bytes that precede `payload` in the entry. Path and version must be at most 65,535 bytes each, and the
 // payload less than 4 GiB.
 std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload);
 
-// Decodes `object`. Checks the magic number, format version, kind and lengths, and with `verify` also the checksum.
-// Returns nullopt if a check fails; callers treat that as a miss.
+// Decodes `object`, the stored bytes of an entry. Checks the magic number, format version, kind and lengths, and with
+// `verify` also the checksum. Returns nullopt if a check fails; callers treat that as a miss.
 std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool verify);
 
 // The header fields that are needed to validate an entry and to find its payload.

@@ -26,8 +26,8 @@ bool is_plain_part(std::string_view part) {
   for (const char c : part) {
     if (!kIsKeyChar[static_cast<unsigned char>(c)]) return false;
   }
-  // A name that looks like the result of hashing ("h_" and 22 characters) is not plain either. It is hashed too, so
-  // that it cannot collide with the hashed form of another name.
+  // A name that looks like the result of hashing ("h_" and 22 characters) may not appear unchanged in a key. It is
+  // hashed too, so that it cannot collide with the hashed form of another name.
   return !(part.size() == kMaxPlainPart && part.starts_with("h_"));
 }
 
@@ -115,7 +115,7 @@ CacheKey KeySpace::block_key(const CacheKey& file, uint64_t index) {
 
 bool KeySpace::is_block_key(const CacheKey& key) {
   const std::string_view text = key.text();
-  return text.substr(text.rfind(':') + 1).contains('-');  // other keys end in a hexadecimal hash
+  return text.substr(text.rfind(':') + 1).contains('-');  // only the key of a block has a '-' after its last ':'
 }
 
 std::array<std::string, 3> KeySpace::account_prefixes(std::string_view account) const {

@@ -34,10 +34,11 @@ constexpr uint64_t hash_of_kind(uint64_t text_hash, ObjectKind kind) {
 
 // Returns the length in bytes of the prefix of `path` that names its scope. A scope is one of OpenViking's units of
 // data: /{account}/resources/<r>, /{account}/user/<space>, /{account}/agent/<space>, /{account}/session/<id> or
-// /{account}/temp. For other paths it is the account. Hot keys are tracked per scope.
+// /{account}/temp. For other paths it is the account. HotKeys tracks the most frequently read entries of each scope.
 size_t scope_length(PathView path);
 
-// Encodes a namespace or account as described above.
+// Returns the form in which a namespace or account appears in a provider key. A short name of letters, digits, '_' and
+// '-' normally stays unchanged. Any other name is replaced by "h_" and 22 characters of its hash.
 std::string encode_key_part(std::string_view part);
 
 class KeySpace {

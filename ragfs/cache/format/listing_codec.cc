@@ -7,8 +7,10 @@
 namespace ragfs {
 namespace {
 
-// Layout: u32 count | count x u32 offset, in display order | count x u32 offset, sorted by name | entries.
-// An entry is an EntryHead, the name and an optional u64 version hash. Offsets count from the start of the listing.
+// The layout of an encoded listing is:
+// u32 count | count x u32 offset, in display order | count x u32 offset, sorted by name | directory entries.
+// A directory entry is an EntryHead, the name and an optional u64 version hash. Offsets count from the start of the
+// listing.
 struct EntryHead {
   uint64_t size;
   int64_t mtime_ns;

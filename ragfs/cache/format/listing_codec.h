@@ -15,7 +15,8 @@
 
 namespace ragfs {
 
-// `entries` must be sorted by sort_entries. Names are at most 65,535 bytes.
+// Encodes a directory's `entries` as the payload of a cached listing. They must be sorted by sort_entries(), and their
+// names must be at most 65,535 bytes long.
 std::string pack_listing(const std::vector<FileInfo>& entries);
 
 // One entry of a packed listing. `name` points into the packed bytes, and is valid only as long as they are.
@@ -25,13 +26,14 @@ struct PackedEntry {
   uint32_t mode = 0;
   int64_t mtime_ns = 0;
   FileKind kind = FileKind::file;
-  uint64_t version_hash = 0;  // as in FileInfo; 0 if unknown
+  uint64_t version_hash = 0;  // hash64() of the file's version; 0 if unknown
 };
 
 class ListingView {
  public:
-  // Returns nullopt if `packed` is too short for the two indexes. It takes constant time, because it does not check the
-  // entries. Each entry is checked when it is accessed, and a malformed entry is returned with an empty name.
+  // Returns a view of the encoded listing `packed`, or nullopt if it is too short for its two tables of offsets. This
+  // takes constant time, because each directory entry is checked only when it is accessed. A malformed entry is
+  // returned with an empty name.
   static std::optional<ListingView> parse(std::string_view packed);
 
   size_t size() const { return count_; }

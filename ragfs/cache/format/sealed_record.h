@@ -15,7 +15,8 @@
 
 namespace ragfs {
 
-// Returns the header followed by `body`, which must be smaller than 4 GiB. `magic` identifies the record type.
+// Returns a header (magic number, version, length and checksum) followed by `body`, which must be smaller than 4 GiB.
+// `magic` identifies the record type.
 std::string seal_record(uint32_t magic, uint8_t version, std::string_view body);
 // Returns a view of the body, or nullopt if `text` is damaged or has another magic number or version.
 std::optional<std::string_view> open_record(uint32_t magic, uint8_t version, std::string_view text);
@@ -28,7 +29,7 @@ class FieldWriter {
     static_assert(std::is_integral_v<T>);
     text_.append(reinterpret_cast<const char*>(&value), sizeof value);
   }
-  // Truncates `value` to 65,535 bytes.
+  // Appends `value` after its 16-bit length. A longer string is truncated to 65,535 bytes.
   void text(std::string_view value) {
     const std::string_view cut = value.substr(0, UINT16_MAX);
     number(static_cast<uint16_t>(cut.size()));

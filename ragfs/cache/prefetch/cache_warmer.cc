@@ -13,8 +13,8 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWarmBatchSize = 256;
-// A batch is limited in size, because the entries that it evicts from memory must fit into the write queue of a cache
-// disk.
+// The files of a warm-up are loaded in batches of limited size, because the entries that one batch evicts from memory
+// must fit into the write queue of a cache disk.
 constexpr uint64_t kWarmBatchBytes = uint64_t{16} << 20;
 constexpr int64_t kWarmOffloadTimeoutMs = 10'000;
 constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
@@ -121,7 +121,7 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
     return {};
   }
 
-  // Earlier steps have covered the paths up to `after`.
+  // A subtree is warmed in several calls (steps). The earlier calls have already handled the paths up to `after`.
   const auto is_new = [&](PathView visited) { return is_walked_before(after.text(), visited.text()); };
   WalkRules rules;
   rules.enter = [&](const WalkItem& item) { return after.is_within(item.path) || is_new(item.path); };
@@ -131,9 +131,10 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
   std::optional<Deadline> step_end;
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
     if (!is_new(item.path)) return true;
-    // Each step must first walk to `after` again, which is slow in a directory that is too large for the cache. The
-    // step's time therefore starts only here, at the first new path. The step also lasts at least as long as that walk
-    // took, so that at least half of the time goes to new paths.
+    // A subtree is warmed in several calls (steps), and each step must first walk to `after`, where the previous step
+    // ended. That is slow in a directory that is too large for the cache, so the step's time limit starts only here, at
+    // the first new path. The limit is at least as long as that walk took, so that at least half of the time goes to
+    // new paths.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
     files.add(item.path, *item.info);
     if (item.info->is_dir() || !step_end->expired()) return true;

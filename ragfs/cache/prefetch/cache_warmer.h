@@ -33,9 +33,10 @@ class CacheWarmer {
         walker_(walker),
         executor_(executor) {}
 
-  // The hot keys at and below `path`, hottest first. Paths are relative to the mount.
+  // Returns the most frequently read entries at and below `path`, the most frequent first. Paths are relative to the
+  // mount.
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
-  // Looks up the hot keys at and below `path` in batches, and fills the missing entries in parallel on the executor.
+  // Looks up the most frequently read entries at and below `path` in batches, and fills the missing ones in parallel.
   // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);

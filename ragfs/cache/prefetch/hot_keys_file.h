@@ -18,7 +18,7 @@ namespace ragfs {
 
 struct HotKeysOfBackend {
   uint64_t identity_hash = 0;
-  std::vector<HotKey> keys;  // hottest first
+  std::vector<HotKey> keys;  // the most frequently read key first
   friend bool operator==(const HotKeysOfBackend&, const HotKeysOfBackend&) = default;
 };
 
@@ -31,9 +31,11 @@ class HotKeysFile {
 
   explicit HotKeysFile(StateDir directory) : directory_(std::move(directory)) {}
 
-  // Returns an empty list if the file is missing, damaged or too large.
+  // Returns the saved lists of frequently read keys, one for each backend. Returns none if the file that holds them is
+  // missing, damaged or too large.
   std::vector<HotKeysOfBackend> read() const;
-  // Replaces the file atomically, without syncing it. Errors: system errors.
+  // Saves these lists of frequently read keys. Replaces their file atomically, without syncing it.
+  // Errors: system errors.
   Result<void> write(const std::vector<HotKeysOfBackend>& backends) const;
 
  private:

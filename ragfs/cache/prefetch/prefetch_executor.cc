@@ -55,7 +55,7 @@ void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, s
   MutexLock lock(mutex_);
   const bool accepted =
       !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
-  // A rejected `task` is destroyed after `lock` has been released, because it is a parameter.
+  // If `task` is rejected, its destructor runs without the mutex, because a parameter outlives the local `lock`.
   if (!accepted) return owner.add(CacheCounter::prefetch_dropped);
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
   if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();
@@ -93,7 +93,8 @@ void PrefetchExecutor::measure_read_rate() {
   const uint64_t in_window = total - std::min(total, reads_at_window_start_);  // the sum falls when a mount is removed
   window_start_ns_ = now_ns;
   reads_at_window_start_ = total;
-  if (window_ns > kFreshNs) {  // the monitor was asleep, so discard this overlong window and start a new one
+  // No thread has measured the read rate for a while, so discard this overlong interval and start a new one.
+  if (window_ns > kFreshNs) {
     quiet_ns_ = now_ns;
     return;
   }
@@ -184,7 +185,8 @@ PrefetchExecutor::Task PrefetchExecutor::take() {
     queues_[priority].pop_front();
     ++running_;
     ++owners_[task.owner].running;
-    // Wake another thread if there is a further task to run, or if a monitor is needed while this thread is busy.
+    // Wake another thread if there is a further task to run, or if some thread must keep measuring the read rate (act
+    // as the monitor) while this thread is busy.
     if (queued_locked() > 0 || (!has_monitor_ && !may_sleep())) (void)pool_.wake();
     return task;
   }

@@ -29,41 +29,44 @@
 
 namespace ragfs {
 
-// `warm` is for loading the hot keys (Prefetcher::warm()). It is the lowest priority, but throttling never drops such
-// tasks.
+// The priority of a prefetch task. `warm` is for loading the most frequently read entries (Prefetcher::warm()). It is
+// the lowest priority, but such tasks are never dropped because of a high read rate.
 enum class PrefetchPriority : uint8_t { warm, low, normal, high };
 inline constexpr size_t kPrefetchPriorities = 4;
 
 class PrefetchExecutor {
  public:
-  // `config` must be valid. `clock` drives the byte budget, and `rate_clock` the measurement of the read rate.
+  // `config` must be valid. `clock` is used to limit the prefetched bytes per second, and `rate_clock` to measure the
+  // rate of cache reads.
   PrefetchExecutor(const PrefetchConfig& config, const Clock& clock, const Clock& rate_clock = Clock::system())
       : config_(config), budget_(config.bytes_per_second, clock), rate_clock_(rate_clock) {}
-  // Drops the queued tasks and waits for the running ones. All owners must have called stop().
+  // Drops the queued tasks and waits for the running ones. Every mount that has submitted tasks must have called
+  // stop().
   ~PrefetchExecutor();
   PrefetchExecutor(const PrefetchExecutor&) = delete;
   PrefetchExecutor& operator=(const PrefetchExecutor&) = delete;
 
   // Queues the task, or drops it and counts the drop. `task` must not throw.
   void submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task);
-  // A task calls this before each backend read, and ends if it returns false. It returns false after stop(), or if the
-  // byte budget is exhausted. The latter case is counted as a dropped task.
+  // A task calls this before each backend read, and ends if the result is false. The result is false after stop(), or
+  // if the limit of prefetched bytes per second has been reached. The latter case is counted as a dropped task.
   bool may_continue(CacheCounters& owner);
   void spend(uint64_t bytes) { budget_.spend(bytes); }
   // True while the read rate is too high, so that readers can skip planning prefetches. It costs only one relaxed
   // atomic load.
   bool busy() const noexcept { return busy_.load(std::memory_order_relaxed); }
 
-  // Drops the owner's queued and future tasks, and waits for its running tasks. Returns false if some are still running
-  // at the deadline.
+  // Drops the queued and future tasks of the mount whose counters are `owner`, and waits for its running tasks. Returns
+  // false if some are still running at the deadline.
   bool stop(CacheCounters& owner, Deadline deadline);
-  // Call it after stop() has returned true and before `owner` is destroyed.
+  // Forgets the mount whose counters are `owner`. Call it after stop() has returned true and before `owner` is
+  // destroyed.
   void remove_owner(const CacheCounters& owner);
 
   // Waits until no task is queued or running. Returns false at the deadline.
   bool wait_until_idle(Deadline deadline);
   size_t queued() const;
-  // True if all threads, including the monitor, sleep until the next task. For tests.
+  // True if all threads sleep until the next task arrives, so that none even measures the read rate. For tests.
   bool is_sleeping() const;
   size_t threads() const { return pool_.threads(); }
 
@@ -81,17 +84,20 @@ class PrefetchExecutor {
 
   static constexpr int64_t kTickNs = 1'000'000;
   static constexpr int64_t kWindowNs = 5 * kTickNs;
-  static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a measurement stays valid
+  static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a measured read rate stays valid
   static constexpr int64_t kMaxBusyNs = 100 * kTickNs;
-  // The monitor continues for this long after the last submit().
+  // A thread keeps measuring the read rate for this long after the last submit().
   static constexpr int64_t kSleepAfterNs = 100 * kTickNs;
 
   bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }
-  // True if a task may start: throttling is disabled, or the last measurement is still valid and showed a low rate.
+  // True if a task may start. That requires a recent measurement that showed a low read rate, unless the limit on that
+  // rate is disabled.
   bool may_begin() const RAGFS_REQUIRES(mutex_);
-  // True if the monitor is not needed: the queue is empty, the rate is low and no task has arrived recently.
+  // True if no thread needs to measure the read rate or to poll the queue: the queue is empty, the rate is low and no
+  // task has arrived recently.
   bool may_sleep() const RAGFS_REQUIRES(mutex_);
-  // Computes the read rate of the current window, and updates busy(). Does nothing until the window is complete.
+  // Computes the read rate since the previous measurement, and updates busy(). Does nothing until kWindowNs have passed
+  // since that measurement.
   void measure_read_rate() RAGFS_REQUIRES(mutex_);
   void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);  // drops all queued tasks except those of priority `warm`
   uint64_t total_reads() const RAGFS_REQUIRES(mutex_);
@@ -99,9 +105,9 @@ class PrefetchExecutor {
   // Drops one queued task whose priority is below `priority`. Returns false if there is none.
   bool make_room(PrefetchPriority priority) RAGFS_REQUIRES(mutex_);
   size_t queued_locked() const RAGFS_REQUIRES(mutex_);
-  // Returns the next task for this thread, or an empty task if the thread has nothing to do. `done` is the owner of the
-  // task that this thread has just finished, or nullptr. If no task may start yet and a monitor is needed, this thread
-  // acts as the monitor until a task may start.
+  // Returns the next task for this thread, or an empty task if the thread has nothing to do. `done` identifies the
+  // mount whose task this thread has just finished, or is nullptr. If no task may start yet, this thread may first stay
+  // in the method as the monitor: the one thread that measures the read rate and polls the queue.
   Task next(CacheCounters* done);
   void run();
 
@@ -113,12 +119,13 @@ class PrefetchExecutor {
   CondVar stop_requested_;
   CondVar task_ended_;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool has_monitor_ RAGFS_GUARDED_BY(mutex_) = false;  // a thread is acting as the monitor
+  // True while an idle thread acts as the monitor, which measures the read rate and polls the queue.
+  bool has_monitor_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t last_submit_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t reads_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t measured_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // end of the last window
-  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;             // end of the last window with a low rate
+  int64_t measured_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // when the read rate was last measured
+  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;             // when the read rate was last found to be low
   size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::array<std::deque<Task>, kPrefetchPriorities> queues_ RAGFS_GUARDED_BY(mutex_);
   std::map<const CacheCounters*, Owner> owners_ RAGFS_GUARDED_BY(mutex_);

@@ -18,9 +18,12 @@ class PrefetchYield {
  public:
   static constexpr size_t kReasons = 8;
   static constexpr uint32_t kWindow = 512;
-  static constexpr uint32_t kMinSamples = 128;  // prefetches needed before a reason can be suspended
-  static constexpr uint32_t kMinUsedOneIn = 8;  // the required yield is 1 / kMinUsedOneIn
-  static constexpr uint32_t kTrialEvery = 64;   // a suspended reason gets one trial per this many prefetch requests
+  // A prefetch heuristic can be suspended for poor results only after it has made this many prefetches.
+  static constexpr uint32_t kMinSamples = 128;
+  // A prefetch heuristic is suspended unless at least one in this many of its prefetched entries is read.
+  static constexpr uint32_t kMinUsedOneIn = 8;
+  // A suspended prefetch heuristic may still make one in this many of its prefetches, as a trial.
+  static constexpr uint32_t kTrialEvery = 64;
 
   void record_prefetch(size_t reason) noexcept {
     Cell& cell = cells_[reason];

@@ -56,7 +56,7 @@ Prefetcher::Prefetcher(MountCacheState& mount, const CacheClock& clock, CacheTie
       predicts_siblings_(predicts_ && mount.backend().traits().costs.at_least(CallCost::high_latency)),
       cooldown_(executor.config().cooldown_ms) {}
 
-// All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
+// All mounts share the executor, which identifies the tasks of a mount by the address of that mount's counters.
 Prefetcher::~Prefetcher() {
   (void)stop(Deadline::never());
   executor_.remove_owner(mount_.counters());
@@ -81,7 +81,8 @@ bool Prefetcher::may_read(PathView path, ObjectKind kind) const {
 
 bool Prefetcher::try_trigger(Trigger trigger, PathView path) {
   if (!predicts_ || throttled() || !can_fill()) return false;
-  // The hash seed depends on the trigger, so each trigger has its own cooldown for a path.
+  // The kind of access (`trigger`) is the seed of the hash, so that each kind has its own cooldown: the period in which
+  // it starts no further prefetch for the same path.
   if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
     return false;
@@ -109,10 +110,11 @@ void Prefetcher::count_use(PathView path, UnreadPrefetches::Note note, bool may_
 }
 
 void Prefetcher::on_miss(PathView path, bool may_trigger) {
-  // If the file was prefetched, it was changed or evicted before this read.
+  // If this file was prefetched, the miss shows that it was changed or evicted before its first read. Count that
+  // prefetch as wasted.
   count_waste(path, ObjectKind::file);
-  // Count the miss of an abstract as a use of that prediction. A reader that joins a running prefetch is reported as a
-  // miss, although the prediction was right.
+  // Count the miss of an `.abstract.md` file as a success of the heuristic that prefetches such files. A reader that
+  // waits for a running prefetch is reported as a miss, although the prediction was right.
   if (may_trigger && path.name() == kAbstract) yield_.record_use(static_cast<size_t>(Reason::abstract));
   if (may_trigger && predicts_siblings_) detect_siblings(path, /*was_prefetched=*/false);
   if (!may_trigger || !predicts_all_ || throttled()) return;
@@ -193,7 +195,7 @@ void Prefetcher::continue_sequence(PathView path) {
          [this, at = Path(path.parent()), name = std::string(path.name())] { read_sequence(at, "", name); });
 }
 
-// Runs on every miss, so the cheap tests come first.
+// This method runs on every miss, so the cheap tests come first.
 void Prefetcher::enter_scope(PathView path) {
   if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !can_fill()) return;
   const CachePath target = mount_.cache_path(path);
@@ -323,8 +325,8 @@ void Prefetcher::read_below_overview(const Path& directory, const Bytes& overvie
   if (!is_worthwhile(Reason::named)) return;
   const SharedListing listing = listing_of(directory, Reason::named);
   if (listing == nullptr) return;
-  // Prefetch only the entries that the overview names, in the order in which it names them. For a subdirectory,
-  // prefetch its overview.
+  // Prefetch only the files and subdirectories that the text of `.overview.md` mentions, in the order in which it
+  // mentions them. For a subdirectory, prefetch its own `.overview.md`.
   std::vector<std::pair<size_t, Item>> named;
   for (const FileInfo& entry : *listing) {
     const bool is_file = is_readable_file(entry) && entry.size <= mount_.policy().config().max_file_size_bytes;
@@ -352,7 +354,8 @@ bool Prefetcher::is_futile(const Item& item) {
   return !entry || entry->is_dir() || entry->size > mount_.policy().config().max_file_size_bytes;
 }
 
-// The items that need a lookup. All three members have one element per item.
+// The files and listings that a prefetch task must look up in the cache. All three members have one element for each of
+// them.
 struct Prefetcher::Candidates {
   std::vector<const Item*> items;
   std::deque<CachePath> targets;  // a deque, because `keys` points into it
@@ -385,7 +388,8 @@ std::vector<Prefetcher::Item> Prefetcher::select_missing(const Candidates& candi
     // Do not prefetch an entry that is cached but needs revalidation. Its next reader revalidates it, and reads the
     // file only if it has changed.
     if (found[i].hit || found[i].unconfirmed) {
-      // Count a copy to the near cache as a prefetch, because it saves a later reader the round trip to the provider.
+      // The lookup may have copied the entry from a remote provider to the near cache in this process's memory. Count
+      // that as a prefetch, because it saves a later reader the round trip to the provider.
       if (found[i].copied_to_near) count_fill(item, found[i].hit->envelope.payload.size());
       continue;
     }
@@ -426,7 +430,7 @@ void Prefetcher::read_remaining(Reads& reads) {
     if (!executor_.may_continue(mount_.counters())) return;
     const Item& item = reads.items[i];
     const CachePath target = mount_.cache_path(item.path);
-    // Test the item again, because a reader may have cached it since the lookup.
+    // Test again whether the entry is still needed, because a reader may have cached it since the lookup.
     if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target, item.kind)) continue;
     (void)read_item(item, target);
   }
@@ -447,8 +451,8 @@ bool Prefetcher::read_item(const Item& item, const CachePath& target) {
     }
     return false;
   }
-  if (!loaded->filled) return true;  // another caller is reading it
-  executor_.spend(loaded->bytes);    // charges the byte budget that may_continue() checks
+  if (!loaded->filled) return true;  // another caller is already reading this entry
+  executor_.spend(loaded->bytes);    // counts toward the limit of prefetched bytes per second
   count_fill(item, loaded->bytes);
   return true;
 }

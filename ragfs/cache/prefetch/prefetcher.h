@@ -66,19 +66,20 @@ class Prefetcher {
     }
   }
   void on_miss(PathView path, bool may_trigger);
-  // These two report the lookup of a listing and start no prefetch. A miss of a prefetched entry means that it was
-  // changed or evicted before its first read.
+  // These two methods report a hit and a miss of a listing, and start no prefetch. A miss of a prefetched listing means
+  // that it was changed or evicted before its first read.
   void on_listing_hit(PathView path);
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
   void on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options);
-  // Called before a tree walk. Returns the maximum number of the walk's directories that the caller should then pass to
-  // on_tree(). If it returns 0, the caller should not call on_tree().
+  // Called before a tree walk, so that the `.abstract.md` files of its directories can be prefetched. Returns the
+  // maximum number of directories that the caller should then pass to on_tree(). If the result is 0, the caller should
+  // not call on_tree().
   size_t begin_tree(PathView root);
   void on_tree(std::vector<Path> directories);
-  // Called for a mutation of `path`. Counts unread prefetches of the file and of its parent's listing as waste.
-  // Prefetched entries below `path` cannot be found here, because only the hashes of their paths are stored. Each of
-  // them is counted later, when a read misses it or when expire_unread() removes it.
+  // Called for a mutation of `path`. If the file or its parent's listing was prefetched and has not been read, counts
+  // that prefetch as wasted. Prefetched entries below `path` cannot be found here, because only the hashes of their
+  // paths are stored. Each of them is counted later, when a read misses it or when expire_unread() removes it.
   void on_change(PathView path) {
     hints_.set(hint_key(path, ObjectKind::file), 0);
     count_waste(path, ObjectKind::file);
@@ -98,12 +99,14 @@ class Prefetcher {
   // that number of entries in the cache, because some of them are already cached.
   static constexpr size_t kCandidatesPerObject = 4;
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree, sibling };
-  // Why an entry is prefetched. The share of used prefetches is tracked separately for each reason.
-  // - `abstract`, `overview`, `listing`: the entry is the abstract, overview or listing of a directory that has just
-  //   appeared in a listing. `listing` is also the reason for the neighbors of a directory whose files are being read.
+  // The heuristic that has chosen an entry for prefetching. The share of prefetched entries that are then read is
+  // tracked separately for each heuristic.
+  // - `abstract`, `overview`, `listing`: the entry is the `.abstract.md`, `.overview.md` or listing of a directory that
+  //   has just appeared in a listing. `listing` also covers the neighbors of a directory whose files are being read.
   // - `sequence`: the files of the entry's directory are being read in the order of the listing.
-  // - `named`: an overview that was just read names the entry.
-  // - `hot`: the entry is a hot key of a scope that is being read.
+  // - `named`: an `.overview.md` that was just read mentions the entry.
+  // - `hot`: the entry is among the most frequently read ones of a subtree (a scope, see hot_keys.h) that is being
+  // read.
   // - `warm`: warm() has requested the entry.
   // - `sibling`: several files of the entry's directory are being read, in any order.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm, sibling };
@@ -111,7 +114,7 @@ class Prefetcher {
     Path path;
     ObjectKind kind = ObjectKind::file;
     Reason reason = Reason::warm;
-    bool marked = false;  // a read of this item triggers the next prefetch of the sequence
+    bool marked = false;  // if true, a read of this file starts the prefetch of further files of its directory
   };
   struct Listed {
     Path directory;
@@ -128,7 +131,7 @@ class Prefetcher {
     return hash64(path.text(), mount_.cache_path(path).absence_id() + static_cast<uint64_t>(kind));
   }
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
-  // Returns true while the read rate is too high for prefetching, and then counts the trigger as skipped.
+  // Returns true while the read rate is too high for prefetching, and then counts one skipped prefetch.
   bool throttled() {
     if (!executor_.busy()) [[likely]] {
       return false;
@@ -136,11 +139,13 @@ class Prefetcher {
     count(CacheCounter::prefetch_throttled);
     return true;
   }
-  // Returns true if prefetching is possible and the cooldown of this trigger and path has ended. In that case, it
-  // starts a new cooldown.
+  // Returns true if an access of the kind `trigger` to `path` may start a prefetch now. That requires that prefetching
+  // is possible, and that no such access has started one within the last PrefetchConfig::cooldown_ms.
+  // A result of true starts that period anew.
   bool try_trigger(Trigger trigger, PathView path);
   void submit(PrefetchPriority priority, std::function<void()> task);
-  // False while the reason is suspended because too few of its prefetches were used.
+  // Returns false while the heuristic `reason` is suspended, because too few of the entries that it prefetched were
+  // read.
   bool is_worthwhile(Reason reason);
 
   void count_waste(PathView path, ObjectKind kind) {
@@ -151,12 +156,14 @@ class Prefetcher {
   void detect_sequence(PathView path);
   void detect_siblings(PathView path, bool was_prefetched);
   void continue_sequence(PathView path);
-  void enter_scope(PathView path);  // prefetches the hot keys of the path's scope, at most once per cooldown
+  // Prefetches the most frequently read entries of the scope that contains `path`, at most once per `cooldown_ms`. A
+  // scope is one of OpenViking's units of data, such as a resource (scope_length()).
+  void enter_scope(PathView path);
 
   // The following methods run on the executor's threads.
   //
-  // Returns the items to prefetch for the subdirectories of `listed`: their abstracts if `urgent`, and otherwise their
-  // overviews and listings.
+  // Returns the entries to prefetch for the subdirectories of `listed`: their `.abstract.md` files if `urgent`, and
+  // otherwise their `.overview.md` files and listings.
   std::vector<Item> items_below(const Listed& listed, bool urgent);
   void read_hot(const Path& scope);
   // Prefetches the files that follow `name` in the listing of `directory`. `before` is the file that was read
@@ -170,8 +177,8 @@ class Prefetcher {
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
   void select_candidates(const std::vector<Item>& items, Candidates& candidates);
-  // Returns the candidates that need a backend read; `found` has the results of their lookups. A candidate that the
-  // lookup has copied to the near cache is counted as a finished prefetch.
+  // Returns those of the `candidates` for a prefetch that need a backend read. `found` has the results of their cache
+  // lookups. If a lookup has copied an entry to the near cache (NearTier), that counts as a finished prefetch.
   std::vector<Item> select_missing(const Candidates& candidates, const std::vector<LookupResult>& found,
                                    Deadline deadline);
   // Reads items until none is left or PrefetchExecutor::may_continue() returns false. Several tasks may share `reads`.
@@ -203,10 +210,12 @@ class Prefetcher {
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
-  PathHints& hints_;  // under hint_key(), 1 means that a prefetch found the entry missing, unreadable or too large
+  // Holds the value 1 for the hint_key() of each entry that a prefetch has found missing, unreadable or too large.
+  PathHints& hints_;
   PrefetchExecutor& executor_;
-  const bool predicts_;      // false: only warm() prefetches
-  const bool predicts_all_;  // false: only abstracts and siblings are predicted
+  const bool predicts_;  // if false, reads start no prefetches, and only warm() does
+  // If false, reads prefetch only `.abstract.md` files and the neighbors of files that are being read.
+  const bool predicts_all_;
   const bool predicts_siblings_;
   Cancellation stop_;
   CooldownTable cooldown_;
@@ -214,7 +223,7 @@ class Prefetcher {
   PrefetchYield yield_;
   SequentialReads sequences_;
   SiblingReads siblings_;
-  std::atomic<int64_t> swept_ms_{0};  // when expire_unread() last scanned unread_
+  std::atomic<int64_t> swept_ms_{0};  // when expire_unread() last went through unread_
 };
 
 }  // namespace ragfs

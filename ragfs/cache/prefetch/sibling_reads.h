@@ -28,8 +28,9 @@ class SiblingReads {
     return slots_[directory % kSlots].directory == directory;
   }
 
-  // Records a miss, or the first read of a prefetched sibling. Returns true if the files around `file` should be
-  // prefetched. That is the case when the pattern is first detected, and then after every `stride` reads.
+  // Records a miss of `file`, or its first read after it was prefetched as the neighbor of another file. Returns true
+  // if the files around `file` should be prefetched. That is the case when the reads first show that a program is going
+  // through the directory, and then after every `stride` reads.
   bool on_read(uint64_t directory, uint64_t file, bool was_prefetched, uint32_t stride, int64_t now_ms) {
     const MutexLock lock(mutex_);
     if (was_prefetched) in_use_until_ms_ = now_ms + kMaxPauseMs;

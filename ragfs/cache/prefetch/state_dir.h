@@ -23,15 +23,16 @@ class StateDir {
   // Returns $XDG_STATE_HOME/ragfs/<name>, else ~/.local/state/ragfs/<name>, else "".
   static std::string default_path(std::string_view name);
 
-  // Errors: config if the state directory is one of the directories in `served`, or is inside one. Symbolic links are
-  // resolved before the comparison.
+  // Checks that clients of RAGFS cannot modify the state directory. Symbolic links are resolved first.
+  // Errors: config if the state directory is one of the directories in `served`, or is inside one.
   Result<void> check_outside(const std::vector<std::string>& served) const;
 
   bool configured() const { return !path_.empty(); }
   const std::string& path() const { return path_; }
-  // Creates the directory and its parents if they are missing. Errors: config without a path; system errors.
+  // Creates the state directory and its parents if they are missing.
+  // Errors: config if no path is configured; system errors.
   Result<void> make() const;
-  // Errors: not_found; system errors.
+  // Opens the state directory. Errors: not_found; system errors.
   Result<OwnedFd> open() const;
   PosixFiles& files() const { return files_; }
 

@@ -9,10 +9,10 @@ std::optional<UnreadPrefetches::Note> UnreadPrefetches::take_from(Words& words, 
   for (std::atomic<uint32_t>& word : words) {
     uint32_t current = word.load(std::memory_order_relaxed);
     if ((current & kTagMask) != tag || current == 0) continue;
-    // Only one of several concurrent readers succeeds.
+    // If several readers try to remove this entry at once, only one succeeds, so the prefetch is counted only once.
     if (!word.compare_exchange_strong(current, 0, std::memory_order_relaxed)) return std::nullopt;
     size_.fetch_sub(1, std::memory_order_relaxed);
-    // Bit 0 is `marked`, and bits 1 to 3 are the reason.
+    // Decode the slot: bit 0 is Note::marked, and bits 1 to 3 are Note::reason, the heuristic that chose the entry.
     return Note{static_cast<uint8_t>((current & ~kTagMask) / 2), (current & kMarked) != 0};
   }
   return std::nullopt;
@@ -20,10 +20,10 @@ std::optional<UnreadPrefetches::Note> UnreadPrefetches::take_from(Words& words, 
 
 size_t UnreadPrefetches::add(uint64_t id, Note note, int64_t now_ms) noexcept {
   const uint32_t tag = tag_of(id);
-  if (tag == 0) return 0;  // indistinguishable from a free slot
+  if (tag == 0) return 0;  // ignore this ID, because its slot would look like a free slot
   Words& words = words_[bucket_of(id)];
   Times& added_ms = added_ms_[bucket_of(id)];
-  // If the entry is still present, its earlier prefetch was wasted.
+  // If the set still has this ID, the same entry was prefetched before and never read. That prefetch was wasted.
   const size_t duplicates = take_from(words, tag) ? 1 : 0;
   // Use the first free slot, or else replace the oldest entry.
   size_t slot = 0;

@@ -26,10 +26,11 @@ class UnreadPrefetches {
 
   UnreadPrefetches();
 
-  // Adds an entry. Returns the number of unread entries that it displaces, including an earlier entry with the same
-  // `id`.
+  // Records that the entry `id` has been prefetched. Returns the number of older unread prefetches that are removed for
+  // it, including an earlier one with the same `id`.
   size_t add(uint64_t id, Note note, int64_t now_ms) noexcept;
-  // Removes the entry and returns its note. Empty if there is none.
+  // Removes the prefetched entry `id` from the set, and returns the Note that add() has stored with it. Returns nullopt
+  // if the set does not have that ID.
   std::optional<Note> take(uint64_t id) noexcept {
     if (size_.load(std::memory_order_relaxed) == 0) return std::nullopt;
     return take_from(words_[bucket_of(id)], tag_of(id));

@@ -9,7 +9,7 @@
 
 namespace ragfs {
 
-// What a walk of a subtree does with each file. Every pass loads the listings.
+// Says what the warm-up of a subtree does with each file. With every value, it loads the listings.
 enum class WarmPass : uint8_t {
   count,  // only counts the file
   load,   // reads the file unless it is cached
@@ -17,15 +17,17 @@ enum class WarmPass : uint8_t {
 };
 
 struct WarmReport {
-  uint64_t keys = 0;       // hot keys or files that were looked up
-  uint64_t cached = 0;     // already cached, or revalidated
-  uint64_t read = 0;       // read from the backend
+  uint64_t keys = 0;       // entries that the warm-up has looked up
+  uint64_t cached = 0;     // entries that were already cached, or were revalidated
+  uint64_t read = 0;       // entries that were read from the backend
   uint64_t bytes = 0;      // total size of the entries read from the backend
-  uint64_t not_found = 0;  // no longer exist
-  uint64_t failed = 0;     // could not be read
-  uint64_t missing = 0;    // not in the cache at the end of the warm-up, for example because they were evicted again
-  uint64_t skipped = 0;    // files of a subtree that are too large for the cache or excluded from it
-  std::string next;        // the path after which the next step of a subtree continues; empty after the last step
+  uint64_t not_found = 0;  // paths that no longer exist in the backend
+  uint64_t failed = 0;     // paths that could not be read from the backend
+  // Entries that were not in the cache at the end of the warm-up, for example because they were evicted again.
+  uint64_t missing = 0;
+  uint64_t skipped = 0;  // files of a subtree that are too large for the cache or excluded from it
+  // A subtree is warmed in several calls. The next call continues after this path. It is empty after the last call.
+  std::string next;
 };
 
 }  // namespace ragfs

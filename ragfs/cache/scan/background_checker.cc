@@ -14,10 +14,12 @@ constexpr int64_t kMinAccessPeriodMs = 100;
 constexpr size_t kAccessChecksPerPeriod = 8;
 constexpr int64_t kCheckTimeoutPerPageMs = 1'000;
 constexpr int64_t kMaxBudgetPeriodMs = 60'000;
-constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for at most this many periods
+// A queue of checks can save up its unused budget of requests for at most this many periods (`budget_period_ms_`).
+constexpr int64_t kBurstPeriods = 50;
 constexpr int64_t kMaxCheckBackoffMs = 3'600'000;
 
-// The limit depends on the backend, because a database has only a few connections, and readers need them too.
+// Returns how many files may be revalidated at once. The limit depends on the backend, because a database has only a
+// few connections, and readers need them too.
 size_t max_running_file_checks(const FileSystemTraits& traits) { return traits.costs.background_requests; }
 
 int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entries / kKeysPerPage); }
@@ -112,7 +114,8 @@ void BackgroundChecker::run_check(Queue& queue, void (BackgroundChecker::*check)
     if (!path) return;
     (this->*check)(*path);
   } catch (const std::exception&) {
-    pause(queue, Deadline::in_ms(kPauseAfterErrorMs));  // out of memory; the path is added again at its next use
+    // The process is out of memory. The check is dropped, and the path is queued again when it is next read.
+    pause(queue, Deadline::in_ms(kPauseAfterErrorMs));
   }
   const MutexLock lock(mutex_);
   if (path) queue.running.erase(*path);
@@ -145,8 +148,9 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
   const int64_t backoff_ms = std::max(2 * next.backoff_ms, pages * kPauseAfterErrorMs);
   next.backoff_ms = has_failed ? std::min(backoff_ms, kMaxCheckBackoffMs) : 0;
   int64_t delay_ms = next.backoff_ms;
-  // While the budget is low, wait one period per page. A long listing then uses no more requests over time than a
-  // listing of one page, which leaves the rest of the budget to the short listings.
+  // While the budget of listing requests is low, delay the next check of this listing by one budget period for each of
+  // its pages. A long listing then uses no more requests over time than a listing of one page, which leaves the rest of
+  // the budget to the short listings.
   if (is_budget_low && pages > 1) delay_ms = std::max(delay_ms, pages * budget_period_ms_);
   next.until = Deadline::in_ms(delay_ms);
   if (delay_ms == 0) postponed_.erase(listing);
@@ -173,8 +177,9 @@ void BackgroundChecker::check_file(PathView path) {
   charge(files_, 1);
   const Result<Revalidation> checked = replies_.revalidate(ctx, target, *entry);
   if (!checked) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
-  // If the check has rejected the entry but has not invalidated it, the entry has no version or a racy one (see
-  // is_racy()). No later check could confirm it either, so erase it and read the file again.
+  // If the revalidation has rejected the entry but has not invalidated it, the entry has no version, or one that cannot
+  // prove its content (is_racy()). No later revalidation could succeed either, so erase the entry and read the file
+  // again.
   if (*checked == Revalidation::rejected && find_old()) {
     core_.tiers().erase_file(target, ctx.deadline);
     if (entry->has_content()) (void)core_.fills().read_file(ctx, mount_, target);
@@ -190,8 +195,9 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
     return pages_for_entries(view->size());
   }
   // No valid listing was found. A write below the directory may have invalidated it while it was queued. Readers could
-  // still use that listing after a recheck (listing_recheck.h), so do the recheck now. Its requests are not charged to
-  // the budget, because the next reader would otherwise have to send them.
+  // still use that listing after a *recheck*, which tests that the write has not added or removed a subdirectory
+  // (listing_recheck.h). So do the recheck now. Its requests are not charged to the budget of background checks,
+  // because the next reader would otherwise have to send them.
   ctx.bypass.cache = false;
   const std::optional<RecheckedListing> rechecked = core_.fills().recheck_listing(ctx, mount_, target);
   if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;
@@ -208,7 +214,8 @@ void BackgroundChecker::check_listing(PathView path) {
   const Result<SharedListing> listing = replies_.read_dir(ctx, target);
 
   const bool has_failed = !listing && !is_absence(listing.error().code);
-  // A failed listing is charged in full, because it may have failed only at its last page.
+  // If the listing has failed, charge the request budget for all its expected pages, because it may have failed only at
+  // its last page.
   const int64_t pages = listing ? pages_for_entries((*listing)->size()) : *cached_pages;
   charge(listings_, pages);
   schedule_next_check(Path(path), pages, has_failed);
@@ -234,7 +241,8 @@ void BackgroundChecker::check_access(PathView path) {
   mount_.counters().add(CacheCounter::background_check);
 
   if (access_checks_left_ == 0) access_checks_left_ = kAccessChecksPerPeriod;
-  // After a denial, check all queued files without a pause, because a change of permissions rarely affects only one.
+  // After the backend has denied access to one file, check all queued files without a pause, because a change of
+  // permissions rarely affects only one file.
   if (is_denied) access_checks_left_ = kMaxQueuedPaths;
   const MutexLock lock(mutex_);
   access_checks_left_ = access_.paths.empty() ? 0 : access_checks_left_ - 1;

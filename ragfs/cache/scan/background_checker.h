@@ -35,8 +35,9 @@ class BackgroundChecker {
                     const MountCacheConfig& config);
   ~BackgroundChecker() { stop(); }
 
-  // These two methods queue a path for a check, unless it is already queued or being checked. The kind `subtree` means
-  // that the check is for the existence of a directory in KnownDirectories.
+  // add_old_entry() queues a revalidation of an entry that was served despite its age. With the kind `subtree`, it
+  // queues a check that a directory in KnownDirectories still exists. add_access_check() queues a check that the
+  // backend still allows reading a file. Both ignore a path that is already queued or being checked.
   void add_old_entry(PathView path, ObjectKind kind);
   void add_access_check(PathView path);
   // Interrupts the running checks, and starts no further one. stop() also waits for them.
@@ -56,8 +57,11 @@ class BackgroundChecker {
     }
 
     const size_t max_running;
-    const int64_t requests_per_period = 0;  // the budget: requests per `budget_period_ms_`; see charge()
-    int64_t paid_at_ns = 0;  // the monotonic time by which the budget will have earned all requests sent so far
+    // The budget of this queue: the number of backend requests that it may send per `budget_period_ms_`.
+    const int64_t requests_per_period = 0;
+    // The monotonic time at which the requests sent so far would be finished, if they were sent at exactly the rate
+    // `requests_per_period`. The queue pauses while this time is too far in the future.
+    int64_t paid_at_ns = 0;
     Paths paths{kMaxQueuedPaths};
     std::set<Path> running = {};  // the paths that are being checked; they are not in `paths`
     Deadline paused_until = Deadline::at_ns(0);
@@ -66,7 +70,7 @@ class BackgroundChecker {
   // Keeps a listing out of the queue for some time, after its check has needed many requests or has failed.
   struct Postponement {
     Deadline until = Deadline::at_ns(0);
-    int64_t backoff_ms = 0;  // 0 after a success
+    int64_t backoff_ms = 0;  // the pause after the last failed check of this listing; 0 after a successful check
   };
 
   template <typename Queue>
@@ -92,8 +96,8 @@ class BackgroundChecker {
   void check_listing(PathView path);
   void check_directory(PathView path);
   void check_access(PathView path);
-  // Returns the number of pages that listing `target` again is expected to need. Returns nullopt if no check is needed,
-  // because the cache has no old listing of `target` that readers could still use.
+  // Returns the number of pages that a new listing of the directory `target` is expected to have. Returns nullopt if no
+  // check is needed, because the cache has no usable listing of `target` that is old enough to need revalidation.
   std::optional<int64_t> pages_of_old_listing(const CachePath& target);
 
   MountCacheState& mount_;
@@ -104,12 +108,13 @@ class BackgroundChecker {
   const int64_t access_period_ms_;
   const int64_t budget_period_ms_;
 
-  // The access checks that remain in this period. It needs no lock, because only one access check runs at a time.
+  // How many more files are tested for read permission before the next pause. It needs no lock, because only one such
+  // test runs at a time.
   size_t access_checks_left_ = 0;
 
   Mutex mutex_;  // guards the queues
-  // Listings and directories have much smaller budgets than files, because in S3 a listing or the stat of a directory
-  // costs as much as twelve version checks of files.
+  // The queues of listings and directories may send far fewer requests than the queue of files, because in S3 a listing
+  // or the stat of a directory costs as much as twelve version checks of files.
   OldEntries files_;
   OldEntries listings_{.max_running = 2, .requests_per_period = 6};
   OldEntries known_directories_{.max_running = 2, .requests_per_period = 2};

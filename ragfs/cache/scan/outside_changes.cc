@@ -24,8 +24,8 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   constexpr int64_t kPollTimeoutMs = 100;
   const CachePath at = mount_.cache_path(path);
   if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
-    // For a directory, look only at the intents of subtrees. Other intents do not make readers bypass the entries below
-    // the directory, so the event could not safely be postponed for them.
+    // Postpone the watcher's event while an open intent makes readers bypass the affected entries. For a directory,
+    // only the intent of a subtree counts, because other intents do not make readers bypass the entries below it.
     const Stamp now = at.view().now();
     const Validity validity = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
     if (validity == Validity::open_intent) return false;
@@ -53,19 +53,21 @@ std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const Cac
   if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return {};
   std::erase_if(changed, [&](const Path& path) { return is_own_file(path); });
   if (changed.empty()) return {};
-  // Poll the log even if this process holds a read lease. Otherwise its view could lack a mutation that has already
-  // changed the backend, but has not returned to its caller yet.
+  // Read the log now, even if a lease allows this process to rely on its view. Otherwise the view could lack a mutation
+  // that has already changed the backend, but has not returned to its caller yet.
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs));
   const EnvelopeInfo& info = entry.envelope.info;
   if (!mount_.identity()->coordinator->learn_all_intents(deadline)) {
     if (info.kind == ObjectKind::file) defer(target, entry);
     return {};
   }
-  // Look for mutations after both stamps, because either the cached entry or the backend's reply may be the older one.
+  // A mutation may explain why the cached entry and the backend's reply differ. Look for one after the entry's stamp
+  // and after the reply's stamp (`start`), because either may be the older one.
   for (const Stamp stamp : {stamp_of(info), start}) {
     if (target.check_entry(info.kind, stamp) == Validity::valid) continue;
-    // A mutation has affected the entry. If the entry is a listing and the mutation was inside a subdirectory, it
-    // explains only the difference of that subdirectory, so the other children may still be outside changes.
+    // A mutation has affected the entry. If the entry is a listing and the mutation was inside a subdirectory, the
+    // mutation explains only a difference in that subdirectory. Differences in other children may still be outside
+    // changes.
     if (info.kind != ObjectKind::listing || !may_pass_recheck(target, stamp)) return {};
     erase_mutated(changed, stamp);
   }
@@ -78,8 +80,9 @@ void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const 
 }
 
 bool OutsideChanges::is_own_file(PathView path) const {
-  // OpenViking stores its snapshots in `.ovgit` by default. Any other place must be in `bypass_prefixes`, so that
-  // serves() below returns false for it. A process that reads OpenViking's `ov.conf` adds that prefix automatically.
+  // OpenViking's snapshots are written without the log, by default in `.ovgit`. If they are stored elsewhere, that path
+  // must be in `bypass_prefixes`, so that serves() below returns false for it. A process that reads OpenViking's
+  // `ov.conf` adds that prefix automatically.
   if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
   return is_reserved_path(path) || !mount_.serves(path, ObjectKind::file);
 }
@@ -93,7 +96,8 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   if (ScanListener* const scanner = mount_.cache_path(PathView()).scanner) {
     scanner->report(changed.front(), ObjectKind::subtree, ScanListener::Event::outside_change);
   } else {
-    // Without scans, a further outside change would be found only after a stale read, so suspend at once.
+    // This mount has no scans, so a further outside change would be found only after a stale read. Therefore stop
+    // treating the mount as exclusive at once.
     suspend();
   }
   if (warn_) warn_(changed.front());

@@ -24,7 +24,7 @@ namespace ragfs {
 
 class OutsideChanges {
  public:
-  // `warn`: see MountCacheConfig::on_outside_change.
+  // `warn` is called with the changed path when an exclusive mount finds an outside change. It may be empty.
   OutsideChanges(MountCacheState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
 
   // Handles an event of a DirectoryWatcher. While `path` has an open intent, it does nothing and returns false, because
@@ -49,22 +49,24 @@ class OutsideChanges {
   void erase_mutated(std::vector<Path>& paths, Stamp since) const;
   // True for the files that RAGFS itself may write without announcing that in the log, such as lock files.
   bool is_own_file(PathView path) const;
-  // Reports outside changes of the subtrees at `changed`, which must not be empty, to all nodes. They raise their
-  // floors, and so revalidate their existing entries.
-  // If this node may have missed a RAGFS write since `entry` was filled, nothing more happens, because that write could
-  // explain the difference. Otherwise the method warns, and lets the mount's Scanner decide whether to suspend this
-  // node. Without a Scanner, it suspends this node at once.
+  // Reports outside changes of the subtrees at `changed`, which must not be empty, to all processes that use the
+  // backend. They raise their floors, and so revalidate their existing entries.
+  // If this process may have missed a RAGFS write since `entry` was filled, nothing more happens, because that write
+  // could explain the difference. Otherwise the method warns, and lets the mount's Scanner decide whether this process
+  // stops treating the mount as exclusive (suspend()). Without a Scanner, it calls suspend() at once.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
-  // Call it for a file that differs from its `entry`, if that entry is Validity::unconfirmed. The change is not
-  // reported to other nodes, because an earlier report may have covered it. But if this node is suspended, and no RAGFS
-  // mutation explains the difference, the suspension is prolonged.
+  // Call it for a file that differs from its `entry`, if the log could not prove that entry current
+  // (Validity::unconfirmed). The change is not reported to other processes, because an earlier report may have covered
+  // it. But if this process has already stopped treating the mount as exclusive (suspend()), and no RAGFS mutation
+  // explains the difference, that period is prolonged.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
   // Call it for a file that differs from its `entry` while the log cannot be polled. The difference is remembered. When
   // the log answers again, the difference is reported as an outside change unless a mutation explains it.
   void defer(const CachePath& target, const CacheHit& entry) const;
-  // Looks in `page` for files that another program has written since the tree scan that began at `tree_scan`. That scan
-  // must have listed every key. If there is such a file, suspends this node and reports the change to all nodes. If the
-  // log cannot show whether RAGFS has written the file, it only suspends this node.
+  // Looks in `page`, a part of a new listing of the bucket, for files that another program has written since the scan
+  // that began at `tree_scan`. That scan must have listed every key. If there is such a file, this process stops
+  // treating the mount as exclusive (suspend()), and reports the change to all processes. If the log cannot show
+  // whether RAGFS has written the file, the method only calls suspend().
   void compare_page(const ReadStart& tree_scan, const KeyPage& page) const;
   // Makes all mounts of this backend in this process work as non-exclusive mounts for the next hour.
   void suspend() const { mount_.identity()->coordinator->outside_changes().prolong(); }

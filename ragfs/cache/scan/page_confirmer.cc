@@ -32,8 +32,9 @@ void PageConfirmer::open_directories(const ListedKey& listed, const std::string&
     const PathView path = PathView::from_normal(deepest.text().substr(0, deepest.prefix_bytes(depth)));
     const std::string file_key = listed.key.substr(0, key_bytes - 1);
     open_.back().version.add({.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory});
-    // If a name in the path is encoded in the key, another program may have encoded it differently. The directory could
-    // then have further keys outside these pages, so its listing is not confirmed.
+    // If a name in the path had to be encoded to form the object key, another program may have encoded it differently.
+    // The directory could then have further keys outside the listed pages, so these pages cannot revalidate its
+    // listing.
     const bool has_all_keys = !page.may_omit_keys && file_key == path.text().substr(1);
     open_.push_back({Path(path), start, has_all_keys && after < file_key + '/'});
     if (has_all_keys && after < file_key && !std::ranges::binary_search(page.keys, file_key, {}, &ListedKey::key)) {

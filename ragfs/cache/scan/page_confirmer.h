@@ -25,22 +25,27 @@ class PageConfirmer {
     bool was_used = false;
   };
   struct Outcome {
-    size_t uses = 0;  // the number of confirmed objects whose previous confirmation has served a read
+    // The number of files and listings in this result for which an earlier scan's record of the version (a
+    // confirmation) has allowed a cache hit.
+    size_t uses = 0;
     std::vector<Listing> listings;
-    bool is_full = false;  // a bulk confirmation could not be added, because their table is full
+    // True if a scan of the whole tree could not record a version, because the table for its confirmations is full.
+    bool is_full = false;
   };
 
-  // `bulk` is for a scan of the whole tree. All its pages share the stamp that was passed to
+  // Says how the listed versions are recorded in Confirmations. With `scan`, they have the stamps of their own pages.
+  // `bulk` is for a scan of the whole tree, whose pages all share the stamp that was passed to
   // Confirmations::reset_bulk().
   enum class Mode : uint8_t { scan, bulk };
 
   explicit PageConfirmer(const MountCacheState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
 
-  // Confirms the files in `page`, and the listings that it completes. `page` is the result of
-  // KeyLister::list_keys(after), and `start` has the stamp and time from just before that call.
+  // Records the versions of the files in `page`, and of the directories whose last keys it contains, so that cached
+  // entries with these versions count as revalidated. `page` is the result of KeyLister::list_keys(after), and `start`
+  // has the stamp and time from just before that call.
   Outcome add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
-  // Confirms the listing of `directory` and the files in it. `entries` is the result of a read_dir() that began at
-  // `start`.
+  // Records the versions of the listing of `directory` and of the files in it, so that cached entries with these
+  // versions count as revalidated. `entries` is the result of a read_dir() that began at `start`.
   Outcome add_listing(PathView directory, std::span<const FileInfo> entries, const ReadStart& start);
 
  private:
@@ -55,13 +60,14 @@ class PageConfirmer {
   void close_directory();
   void confirm_file(PathView directory, const FileInfo& file, const ReadStart& start);
   void confirm_listing(PathView directory, const ListingVersion& version, const ReadStart& start);
-  // Adds a confirmation. Returns true if the object's previous confirmation has served a read.
+  // Adds a confirmation: a record that the backend had this version of `path` at `start`. Returns true if the
+  // confirmation that it replaces has allowed a cache hit.
   bool confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
 
   const MountCacheState& mount_;
   const Mode mode_;
-  std::vector<OpenDirectory> open_;  // the directories above the last key, from the root down
-  std::string next_after_;           // KeyPage::next_after of the previous page
+  std::vector<OpenDirectory> open_;  // the directories that contain the last listed key, from the root down
+  std::string next_after_;           // the key at which the previous page ended
   Outcome outcome_;                  // collects the result of the running add_page() or add_listing()
 };
 

@@ -28,13 +28,14 @@ class ParallelListing {
 
   // The references must outlive this object. `start` must be the value that was passed to Confirmations::reset_bulk().
   // `allowed_workers` returns how many workers may send requests at present; it is called from any thread.
-  // If `visitor` is set, nothing is confirmed. The pages are passed to `visitor` instead, from several threads at once.
+  // Normally, the listed versions are recorded in the mount's Confirmations. If `visitor` is set, the pages are passed
+  // to `visitor` instead, from several threads at once.
   ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
                   std::function<size_t()> allowed_workers, PageVisitor visitor = {});
 
-  // Lists the keys with at most `max_requests` requests. `max_requests` must not exceed kMaxRequests.
-  // Errors: too_large if the requests or the space for confirmations do not suffice; cancelled if readers could no
-  // longer use the confirmations; timeout; the errors of KeyLister::list_keys().
+  // Lists all keys of the mount with at most `max_requests` requests, which must not exceed kMaxRequests.
+  // Errors: too_large if there are too many keys for those requests, or for the table that records their versions;
+  // cancelled if the recorded versions could no longer revalidate any entry; timeout; those of KeyLister::list_keys().
   Result<void> run(size_t max_requests);
   size_t requests() const;
   // True if the error is unlikely to go away soon, so that an early retry would be useless.
@@ -43,7 +44,7 @@ class ParallelListing {
   }
 
  private:
-  // The keys above `after`, up to and including `last`.
+  // A range of object keys that one worker lists: the keys above `after`, up to and including `last`.
   struct Range {
     std::string after;
     std::string last;

@@ -60,9 +60,9 @@ std::optional<Scan::PageEnd> Scan::cover_page(const std::string& after, bool exp
   return PageEnd{page->next_after, range != nullptr && range->first == page->next_after};
 }
 
-// The ranges are listed in key order and not in the order of their use. The pages then do not overlap, and consecutive
-// pages can together confirm the listing of a directory. A range that is not among the most used is listed only if
-// enough requests remain for the most used ranges that follow it.
+// The planned ranges of object keys are listed in key order, even if later ranges are read more often. The pages then
+// do not overlap, and consecutive pages can together revalidate the listing of a directory. A rarely read range is
+// listed only if enough requests remain for the most frequently read ranges that follow it.
 void Scan::cover_ranges(size_t max_requests) {
   while (requests_ < max_requests && plan_.next_pending("") != nullptr) {
     const size_t available = max_requests - requests_;
@@ -78,8 +78,9 @@ void Scan::cover_ranges(size_t max_requests) {
         passed = last;
         continue;
       }
-      // A new range of one key (`scan == 0`) that follows a dense page is probably within the next page. In that case,
-      // continue directly after the dense page instead of starting at the key.
+      // A range that no scan has listed yet (`scan == 0`) has only one key. If the cached keys reach to the end of the
+      // previous page (`is_dense`), that key is probably within the next page. In that case, continue directly after
+      // the previous page instead of starting at the key.
       const bool continues = end.is_dense && has_spare && range.scan == 0;
       const std::string after = continues ? end.key : std::max(end.key, range.after);
       std::optional<PageEnd> covered = cover_page(after, /*explores=*/false, max_requests);
@@ -134,7 +135,7 @@ void Scan::explore(PathView path, size_t max_requests) {
   };
   const Result<std::string> key = lister_.key_of(path);
   if (!key || plan_.skip_covered(*key) != *key) return;
-  // First list one page from the start of the tree. If the tree is small, that page confirms all its files and
+  // First list one page from the start of the tree. If the tree is small, that one page revalidates all its files and
   // listings.
   if (max_requests > 1 && !cover("", "\x01")) return;
   for (PathView above = path; !above.is_root(); above = above.parent()) {

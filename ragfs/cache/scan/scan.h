@@ -22,16 +22,18 @@ class Scan {
 
   // Each of the next four methods stops at an error, or when it has reached the limit `max_requests`.
   //
-  // Lists the pending ranges. If the requests do not suffice for all of them, the most used ranges are preferred.
+  // Lists the planned ranges of object keys that this scan has not listed yet. If the requests do not suffice for all
+  // of them, the most frequently read ranges are preferred.
   void cover_ranges(size_t max_requests);
-  // Lists each pending directory with its own read_dir(). These are the directories whose listings cover_ranges() has
-  // not confirmed, for example because their subtrees are too large or only a few of their keys are cached.
+  // Sends a separate read_dir() for each planned directory whose listing cover_ranges() has not revalidated. That
+  // happens, for example, if the directory's subtree is too large, or if only a few of its keys are cached.
   void cover_listings(size_t max_requests);
-  // Lists the first page of the tree, if `max_requests` is above 1. Then lists the keys at and below `path`, those
-  // below its parent, and so on up to the root. Does nothing if this pass has already covered `path`.
+  // Lists the object keys around `path`, to revalidate other entries that may be cached there. It starts with the first
+  // page of the tree, if `max_requests` is above 1. Then it lists the keys at and below `path`, those below its parent,
+  // and so on up to the root. Does nothing if this scan has already listed `path`.
   void explore(PathView path, size_t max_requests);
-  // Lists all keys of the mount (ParallelListing), and confirms them with the stamp of `start`. First discards the
-  // confirmations of the previous cover_tree().
+  // Lists all object keys of the mount (ParallelListing), and records their versions with the stamp of `start`. First
+  // discards the versions that the previous cover_tree() has recorded.
   void cover_tree(const ReadStart& start, size_t max_requests, std::function<size_t()> allowed_workers);
 
   size_t requests() const { return requests_; }
@@ -42,7 +44,8 @@ class Scan {
  private:
   struct PageEnd {
     std::string key;
-    bool is_dense = false;  // true if the planned range extends to the end of the page, so cached keys may follow
+    // True if the planned range of keys extends to the end of the listed page, so that more cached keys may follow.
+    bool is_dense = false;
   };
 
   // Counts a request, and returns the stamp and time at which it starts. Returns nullopt if the scan must end.
@@ -59,7 +62,8 @@ class Scan {
   PageConfirmer confirmer_;
   size_t requests_ = 0;
   size_t speculative_requests_ = 0;
-  // True if the store's pages may omit keys. In such a store, read_dir() sends a further request for each subdirectory.
+  // True if the object store's recursive listings may omit keys. In such a store, read_dir() sends a further request
+  // for each subdirectory.
   bool probes_subdirectories_ = false;
   std::optional<Error> error_;
 };

@@ -13,8 +13,8 @@ namespace ragfs {
 
 class ScanBudget {
  public:
-  // The bucket starts with twice its capacity, because a new process needs extra requests to find out which ranges of
-  // keys are cached.
+  // `capacity` is the number of requests that periodic scans can save up. The budget starts at twice that number,
+  // because a new process needs extra requests to find out which ranges of keys are cached.
   ScanBudget(size_t capacity, size_t reserve_capacity)
       : capacity_(static_cast<double>(capacity)), reserve_capacity_(static_cast<double>(reserve_capacity)) {}
 
@@ -24,7 +24,7 @@ class ScanBudget {
     reserve_ = std::min(reserve_ + requests - kept, reserve_capacity_);
   }
 
-  // The requests that periodic scans may still send. Negative if they have sent more than the bucket held.
+  // The requests that periodic scans may still send. The result is negative if they have exceeded their budget.
   double tokens() const { return tokens_; }
   void spend(size_t requests) { tokens_ -= static_cast<double>(requests); }
   void drop_initial_surplus() { tokens_ = std::min(tokens_, capacity_); }

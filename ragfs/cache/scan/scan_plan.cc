@@ -7,7 +7,7 @@ namespace ragfs {
 namespace {
 
 constexpr double kUsesKeptPerScan = 0.75;
-constexpr double kMinRecentUses = 0.1;  // one use counts as recent for eight scans
+constexpr double kMinRecentUses = 0.1;  // after a single read, a range of keys counts as recently used for eight scans
 constexpr int64_t kKeepCachedNs = 24 * 3600 * kNsPerSec;
 constexpr int64_t kKeepExploredNs = 15 * 60 * kNsPerSec;
 
@@ -17,8 +17,9 @@ void add_uses(ScanPlan::Usage& usage, double uses, int64_t now_ns) {
   usage.is_cached = true;
 }
 
-// If the map is full, drops the least used quarter of its items. Among equally used items, it drops every fourth one
-// instead of a contiguous run, so that the pages of the remaining neighbors still cover the dropped keys.
+// If the map of planned key ranges or listings is full, drops the least used quarter of them. Among equally used ones,
+// it drops every fourth instead of a contiguous run, so that the pages listed for the remaining neighbors still contain
+// the dropped keys.
 template <typename Map>
 void make_room_in_plan(Map& items) {
   if (items.size() < ScanPlan::kMaxItems) return;
@@ -80,8 +81,9 @@ void ScanPlan::add_listing(const Path& directory, double uses, int64_t now_ns) {
 
 void ScanPlan::begin_scan(int64_t now_ns) {
   ++scan_;
-  // Measure the idle time up to the start of the previous scan, and not up to now. Later hits are not known yet,
-  // because a scan learns of a hit only when it replaces the confirmation that has served the hit.
+  // Drop the ranges and listings that have been unused for long. Measure that time up to the start of the previous
+  // scan, and not up to now. Later hits are not known yet, because only the next scan of an entry finds out whether the
+  // entry was read since its previous scan.
   age_plan_items(ranges_, began_ns_);
   age_plan_items(listings_, began_ns_);
   began_ns_ = now_ns;
@@ -107,9 +109,10 @@ const std::pair<const std::string, ScanPlan::Range>* ScanPlan::cover_page(const 
     merged.uses += range.uses;
   }
   if (last.empty() && !explores) return nullptr;
-  // If the merged range reaches into the last quarter of the page, extend it to the end of the page. The next page can
-  // then continue without a gap, and confirm the directories that span both pages. Shorter ranges are not extended,
-  // because a range that fills its page needs a second page as soon as one key is created in it.
+  // If the merged range of keys reaches into the last quarter of the listed page, extend it to the end of the page. The
+  // next page can then continue without skipping a key, and revalidate the directories that span both pages. Shorter
+  // ranges are not extended, because a range that fills its page needs a second page as soon as one key is created in
+  // it.
   if (explores || page.keys.empty() || last >= page.keys[page.keys.size() * 3 / 4].key) last = end;
   if (uses > 0) add_uses(merged, static_cast<double>(uses), now_ns);
   return &*ranges_.insert_or_assign(std::move(last), std::move(merged)).first;
@@ -132,8 +135,9 @@ std::string ScanPlan::skip_covered(std::string after) const {
   return after;
 }
 
-// Ranges of a single key, which no scan has covered yet, get their own share of `count`. Their uses cannot be compared
-// with those of a whole page, because the page around a single key may contain many more keys that are in use.
+// A range that no scan has listed yet has a single key, while the other ranges stand for whole pages. The single keys
+// get their own share of `count`. Their read counts cannot be compared with those of a page, because the page around a
+// single key may contain many more keys that are being read.
 std::vector<std::string> ScanPlan::most_used_ranges(size_t count) const {
   const auto pending = pending_by_uses(ranges_, scan_);
   const auto used_pages = static_cast<size_t>(std::ranges::count_if(

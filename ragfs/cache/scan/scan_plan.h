@@ -27,13 +27,18 @@ class ScanPlan {
   static constexpr std::string_view kAboveAllKeys = "\xff";
 
   struct Usage {
-    double uses = 0;         // the number of uses; each scan reduces it by a quarter
-    int64_t used_at_ns = 0;  // the time of the last use or, without one, the time when the item was added
-    bool is_cached = false;  // false: no entry is known, but another process may have stored some in the provider
-    uint64_t scan = 0;       // the number of the last scan that covered the item; 0 = none
+    // Counts the reads of the entries in this range of keys, or of this listing. Each scan reduces it by a quarter.
+    double uses = 0;
+    // The time of the last read. Until there is one, it is the time when the range or listing was added to the plan.
+    int64_t used_at_ns = 0;
+    // True if this process knows of a cached entry here. Even if it is false, another process may have stored entries
+    // in the provider.
+    bool is_cached = false;
+    uint64_t scan = 0;  // the number of the last scan that covered this range or listing; 0 = none
   };
   struct Range : Usage {
-    std::string after;  // the range has the keys above `after`, up to and including its key in `ranges_`
+    // The range contains the object keys above `after`, up to and including the key under which `ranges_` stores it.
+    std::string after;
   };
   struct Listing : Usage {
     size_t requests = 1;  // the number of requests that a read_dir() of this directory is expected to send
@@ -43,11 +48,12 @@ class ScanPlan {
   void add_key(const std::string& key, bool is_directory, double uses, int64_t now_ns);
   void add_listing(const Path& directory, double uses, int64_t now_ns);
 
-  // Starts a new scan: makes all items pending, and drops the items that have not been used for a long time.
+  // Starts a new scan, which has to list all planned ranges and listings again. Drops those that have not been read for
+  // a long time.
   void begin_scan(int64_t now_ns);
-  // Records that the current scan has listed `page`, which starts above `after`, and merges the ranges within it.
-  // `uses` is the number of its objects that have served a read since their previous confirmation. With `explores`, the
-  // whole page becomes a range, even if it has no cached key.
+  // Records that the current scan has listed `page`, whose keys start above `after`, and merges the planned ranges of
+  // keys within it into one range. `uses` is the number of the page's entries that were read since their previous scan.
+  // With `explores`, the whole page becomes a range, even if it has no cached key.
   // Returns the merged range, or nullptr if there is none. Pointers to ranges are valid until the plan is next changed.
   const std::pair<const std::string, Range>* cover_page(const std::string& after, const KeyPage& page, size_t uses,
                                                         bool explores, int64_t now_ns);
@@ -55,14 +61,16 @@ class ScanPlan {
   void set_listing_requests(const Path& directory, size_t requests) { listings_[directory].requests = requests; }
   void remove_listing(const Path& directory) { listings_.erase(directory); }
 
-  // The first pending range that ends above `key`, or nullptr.
+  // Returns the first range that ends above `key` and that the current scan has not listed yet, or nullptr.
   const std::pair<const std::string, Range>* next_pending(const std::string& key) const;
   // Skips the ranges that directly follow `after` and that the current scan has already covered. Returns the key after
   // which the next page should start.
   std::string skip_covered(std::string after) const;
-  // Selects at most `count` pending ranges that the scan should prefer. Returns their last keys, in ascending order.
+  // Selects at most `count` frequently read ranges of keys that the current scan has not listed yet, and should prefer.
+  // Returns their last keys, in ascending order.
   std::vector<std::string> most_used_ranges(size_t count) const;
-  // Returns the pending listings, each with its expected number of requests. The most used listing comes first.
+  // Returns the planned directories that the current scan has not listed yet, each with its expected number of
+  // requests. The most frequently read listing comes first.
   std::vector<std::pair<Path, size_t>> pending_listings() const;
   size_t pending_cached_ranges() const;
 

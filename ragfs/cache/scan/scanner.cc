@@ -16,15 +16,16 @@ constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
 constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
-constexpr size_t kMaxScanRequests = 2'000;  // the confirmations of this many pages fit in Confirmations::kMaxSlots
+// The versions from this many listed pages fit in the table that records them (Confirmations::kMaxSlots).
+constexpr size_t kMaxScanRequests = 2'000;
 constexpr int64_t kTreeScanTimeoutNs = 60 * kNsPerMinute;
 constexpr int64_t kTreeScanPauseNs = 10 * kNsPerSec;
 constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
-// The pause between the two listings after an outside change. It is just over a minute, so that a program that runs
-// once a minute writes during the pause.
+// After an outside change, the tree is listed twice, to find out whether the other program is still writing. The pause
+// between the two listings is just over a minute, so that a program that runs once a minute writes during the pause.
 constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;
-// A tree scan may send at most this many requests per cached entry, because it saves each entry only one version check.
-// In S3, two listing requests cost as much as 25 version checks.
+// A scan of the whole tree may send at most this many requests per cached entry, because it saves each entry only one
+// version check. In S3, two listing requests cost as much as 25 version checks.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
@@ -121,7 +122,7 @@ void Scanner::step(const std::vector<Report>& reports) {
   const CachePath root = mount_.cache_path(PathView());
   if (tree_scan_.time_ns != 0 && mount_.ages().is_expired(tree_scan_.time_ns)) {
     tree_scan_ = {};
-    root.confirmations->reset_bulk({});  // releases the memory of the expired confirmations
+    root.confirmations->reset_bulk({});  // frees the expired versions from the last scan of the tree
   }
   if (!is_exclusive) needs_follow_up_ = false;
   if (needs_follow_up_) return follow_up_outside_change();
@@ -135,7 +136,8 @@ void Scanner::step(const std::vector<Report>& reports) {
   if (start.stamp.epoch == 0) return;
   if (is_exclusive) return scan_tree(start);
   if (scanned_at_.epoch == 0) scanned_at_ = start.stamp;
-  // Also scan ahead of time if the floor has risen, because that makes all earlier confirmations unusable.
+  // Also scan ahead of time if the floor has risen, because the versions that earlier scans have recorded can then no
+  // longer revalidate any entry.
   if (is_time || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
     scanned_at_ = start.stamp;
     scan_plan();
@@ -156,7 +158,8 @@ bool Scanner::is_tree_confirmed() const {
   return root == Validity::valid || root == Validity::open_intent;
 }
 
-// Derives from the mount's counters whether the mount is in use, so that a cache hit does not have to call the scanner.
+// Decides whether the mount has been read recently. It uses the mount's hit and miss counters for that, so that a cache
+// hit does not have to call the scanner.
 void Scanner::update_use(bool was_read, int64_t now_ns) {
   using enum CacheCounter;
   uint64_t lookups = 0;
@@ -246,7 +249,8 @@ void Scanner::follow_up_outside_change() {
   if (!is_tree_confirmed() && budget_.has_reserve() && failures_ == 0) {
     if (start.time_ns < next_scan_ns_) return;
     scan_tree(start);
-    // If the floor has risen again during the scan, its confirmations are unusable, so a later step scans again.
+    // If the floor has risen again during the scan, its results cannot revalidate any entry. A later step() then
+    // repeats the scan.
     if (root.check_subtrees(start.stamp) == Validity::unconfirmed) return;
   }
   const bool can_compare = is_tree_confirmed() && tree_covered_at_ns_.has_value();
@@ -268,8 +272,9 @@ void Scanner::compare_with_tree_scan() {
 
 size_t Scanner::allowed_workers() const {
   if (lister_->is_throttled()) return 0;
-  // Allow one worker less for each read that is waiting for the backend, so that the scan does not slow down the
-  // readers. Always keep one worker, because readers need version checks until the scan has confirmed their entries.
+  // Give the scan one worker thread less for each read that is waiting for the backend, so that the scan does not slow
+  // down the readers. Always keep one worker, because readers need version checks until the scan has revalidated their
+  // entries.
   size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
   const int64_t now_ns = clock_.now_ns();
   for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {
@@ -322,7 +327,7 @@ void Scanner::explore(PathView path) {
   Scan scan(ctx, mount_, *lister_, clock_, plan_);
   scan.explore(path, static_cast<size_t>((spare + 1) / 2));
   budget_.spend(scan.requests());
-  // After an error, count the maximum, which stops all exploring until the next periodic scan.
+  // After an error, count the maximum number of requests, so that explore() sends none until the next periodic scan.
   explored_requests_ += scan.error() ? kMaxScanRequests : scan.requests();
 }
 

@@ -39,7 +39,7 @@ namespace ragfs {
 
 class Scanner final : public ScanListener {
  public:
-  // A mount is in use for this long after a read.
+  // A mount counts as in use for this long after a read. Periodic scans run only while it is in use.
   static constexpr int64_t kInUseMs = 15 * 60'000;
 
   // Returns the maximum number of requests of one periodic scan, or 0 if the mount does not scan.
@@ -51,7 +51,8 @@ class Scanner final : public ScanListener {
           std::atomic<int>& active_scanners);
   ~Scanner() override;
 
-  // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
+  // Tells the scanner about an `event` of the entry at `path`, for example that a reader had to revalidate it. The kind
+  // `subtree` stands for a directory in KnownDirectories. The scanner's thread starts when the first report is queued.
   void report(PathView path, ObjectKind kind, Event event) override;
   // Interrupts a running scan, and starts no further one.
   void stop() { task_.request_stop(); }
@@ -73,15 +74,16 @@ class Scanner final : public ScanListener {
   void add_to_plan(const Report& report, int64_t now_ns);
   void update_use(bool was_read, int64_t now_ns);
   double requests_in(int64_t duration_ns) const;
-  // True if the confirmations of the last tree scan are still usable. They become unusable when the floor rises, or
-  // when a commit covers the whole tree.
+  // True if the versions that the last scan of the whole tree has recorded can still revalidate entries. That ends when
+  // the floor rises, or when a commit covers the whole tree.
   bool is_tree_confirmed() const;
   void scan_tree(const ReadStart& start);
-  // Takes the next step of the reaction to Event::outside_change: scans the tree, waits for a minute, and then calls
-  // compare_with_tree_scan(). Suspends the mount's exclusive mode if the tree cannot be scanned completely.
+  // After an outside change, finds out whether the other program is still writing. Over several calls, it scans the
+  // tree, waits for a minute, and then calls compare_with_tree_scan(). If the tree cannot be scanned completely, this
+  // process stops treating the mount as exclusive for an hour.
   void follow_up_outside_change();
-  // Lists the tree again. Suspends the mount's exclusive mode (OutsideChanges::suspend()) if the listing fails, or if
-  // it shows that another program has written since the last tree scan.
+  // Lists the whole tree again. If that fails, or shows that another program has written since the last scan of the
+  // tree, this process stops treating the mount as exclusive for an hour (OutsideChanges::suspend()).
   void compare_with_tree_scan();
   size_t allowed_workers() const;
   void scan_plan();
@@ -106,7 +108,8 @@ class Scanner final : public ScanListener {
   // uses it to estimate how many readers are waiting for the backend.
   std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
   std::atomic<size_t> checks_{0};
-  std::atomic<bool> needs_follow_up_{false};  // an outside change was found; see follow_up_outside_change()
+  // True if an outside change was found, and the scanner must still test whether the other program keeps writing.
+  std::atomic<bool> needs_follow_up_{false};
 
   // Only the scanner's thread uses the members from here to `mutex_`.
   ScanPlan plan_;
@@ -117,16 +120,22 @@ class Scanner final : public ScanListener {
   int64_t lease_kept_at_ns_ = 0;
   ScanBudget budget_;
   int64_t refilled_at_ns_;
-  int64_t next_scan_ns_ = 0;      // report() sets the first value, before it starts the thread
-  int64_t failures_ = 0;          // the number of consecutive scans that have failed
-  bool wants_tree_scan_ = false;  // a reader needs a tree scan, which may have to wait for the budget
-  ReadStart tree_scan_;           // the start of the last tree scan; it has no stamp if that scan has failed
-  std::optional<int64_t> tree_covered_at_ns_;  // the end of the last tree scan, if it has listed every key
-  size_t tree_requests_ = 1;                   // the requests that the next tree scan is expected to need
-  Stamp scanned_at_;                           // the stamp of the oldest page that the plan counts as covered
-  size_t needed_requests_ = 0;                 // the requests that the next periodic scan is expected to need
-  size_t listing_requests_ = 0;                // the part of `needed_requests_` that is for cover_listings()
-  size_t explored_requests_ = 0;               // the requests that explore() has sent since the last periodic scan
+  // The time at which the next scan is due. report() sets the first value, before it starts the scanner's thread.
+  int64_t next_scan_ns_ = 0;
+  int64_t failures_ = 0;  // the number of consecutive scans that have failed
+  // True if a reader has asked for a scan of the whole tree, which may have to wait until the budget allows it.
+  bool wants_tree_scan_ = false;
+  // The stamp and time at which the last scan of the whole tree began. The stamp is empty if that scan has failed.
+  ReadStart tree_scan_;
+  // The time at which the last scan of the whole tree ended. It is empty unless that scan has listed every key.
+  std::optional<int64_t> tree_covered_at_ns_;
+  size_t tree_requests_ = 1;  // the requests that the next tree scan is expected to need
+  // The stamp from just before the last periodic scan or, until there is one, before the first explore(). If the floor
+  // rises above this stamp, the planned keys must be listed again.
+  Stamp scanned_at_;
+  size_t needed_requests_ = 0;    // the requests that the next periodic scan is expected to need
+  size_t listing_requests_ = 0;   // the part of `needed_requests_` that is for cover_listings()
+  size_t explored_requests_ = 0;  // the requests that explore() has sent since the last periodic scan
 
   mutable Mutex mutex_;
   std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);

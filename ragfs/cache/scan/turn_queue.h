@@ -33,7 +33,7 @@ class TurnQueue {
     waiting_.emplace(std::hash<std::string_view>()(path.text()), std::move(owned));
     if (waiting_.size() <= kMaxWaiting) return;
     const auto next = next_waiting();
-    // Too many paths are waiting. Forget the path whose turn would come last.
+    // Too many paths are waiting for a place in the full queue. Forget the path that would be admitted last.
     waiting_.erase(std::prev(next == waiting_.begin() ? waiting_.end() : next));
   }
 

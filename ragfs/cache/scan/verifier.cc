@@ -105,7 +105,8 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
 Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report,
                                       std::optional<PathView> after) {
   constexpr int64_t kMinStepNs = kNsPerSec;
-  // Each step must first walk to `after` again. It then works at least this many times as long as that walk took.
+  // A subtree may be verified in several calls (steps), and each step must first walk to `after`, where the previous
+  // step ended. The step then works at least this many times as long as that walk took.
   constexpr int64_t kStepPerResumption = 10;
   const int64_t began_ns = Clock::system().monotonic_ns();
   const PathView done = after.value_or(PathView());
@@ -146,7 +147,8 @@ Result<void> Verifier::verify_batch(const Context& ctx, const std::vector<Entry>
   run_in_parallel(ctx, {mount_.backend().traits().costs.bulk_calls}, entries.size(), [&](size_t i) {
     if (!ctx.should_stop()) verify_entry(ctx, entries[i].path, entries[i].kind, results[i]);
   });
-  // One invalidation of a directory's subtree covers its listing and all files that differed.
+  // For each entry that differs from the backend, invalidate the subtree of its directory. One such invalidation covers
+  // the directory's listing and all its files that differed.
   std::set<PathView> directories;
   for (size_t i = 0; i < entries.size(); ++i) {
     const PathView path = entries[i].path;

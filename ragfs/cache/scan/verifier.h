@@ -34,8 +34,8 @@ class Verifier {
   };
 
   Result<void> verify_subtree(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after);
-  // Verifies the entries concurrently. For each entry that differs, invalidates a directory's subtree: that of the
-  // file's parent, or that of the listing itself.
+  // Compares the cached entries with the backend, several at a time. If a file differs, invalidates the subtree of its
+  // parent directory. If a listing differs, invalidates the subtree of the listed directory.
   Result<void> verify_batch(const Context& ctx, const std::vector<Entry>& entries, VerifyReport& report);
   // Compares the cached entry of `path`, if there is one, with the backend. Returns false if they differ.
   bool verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report);

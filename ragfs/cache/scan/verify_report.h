@@ -17,7 +17,9 @@ struct VerifyReport {
   uint64_t unreadable = 0;                    // entries whose backend path could not be read
   uint64_t mismatches = 0;                    // entries that differ from the backend
   std::vector<std::string> mismatched_paths;  // the paths of the first kMaxPaths mismatches
-  std::string next;                           // the path after which the next step continues; empty after the last step
+  // A subtree may be verified in several calls. The next call continues after this path. It is empty after the last
+  // call.
+  std::string next;
 };
 
 }  // namespace ragfs

@@ -22,35 +22,37 @@ enum class CacheCounter : uint8_t {
   negative_hit,
   bytes_from_cache,
   bytes_from_backend,
-  prefetch_triggered,  // triggers (reads that predict further reads) that started a prefetch
+  prefetch_triggered,  // accesses, such as reads or listings, that started a prefetch
   prefetch_filled,     // entries that were prefetched
   prefetch_hit,        // prefetched entries that were then read
   prefetch_waste,      // prefetched entries that were evicted or changed before any read, or unread for too long
   prefetch_dropped,    // prefetch tasks dropped because of a full queue, an exhausted byte budget or a shutdown
-  prefetch_cooldown,   // triggers skipped because the same trigger had occurred shortly before
-  prefetch_throttled,  // triggers skipped because the read rate was high
-  prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
-  prefetch_failed,     // failed backend reads of prefetches
-  scan_requests,       // listing requests of scans
+  prefetch_cooldown,   // prefetches skipped because the same access had started one shortly before
+  prefetch_throttled,  // prefetches skipped because the read rate was high
+  prefetch_low_yield,  // prefetches skipped because earlier prefetches of the same kind were rarely read
+  prefetch_failed,     // backend reads that failed during a prefetch
+  scan_requests,       // listing requests that scans have sent
   background_check,    // entries that were compared with the backend after they had been served
   outside_change,      // changes by other programs that were found in an exclusive mount
   bypass,              // calls that skipped the cache: by policy, on request, or because the cache is off
   stale_record,        // entries rejected because the log has a later commit of their own path
   stale_generation,    // entries rejected because the log has a later commit of a subtree that contains them
-  stale_epoch,         // entries that the log could not confirm, such as those of an earlier run
+  stale_epoch,         // entries that the log could not prove current, such as those of an earlier run
   expired,             // entries past their expiry time
   mutation_running,    // entries rejected because a mutation was running
   damaged,             // entries dropped because they were corrupt or belonged to another path
   fill,                // entries stored after a miss
   // Fills that stored nothing, because a mutation that affects the entry has overlapped the fill.
   inflight_fill_aborted_by_mutation,
-  fill_failed,              // fills that the provider did not store
-  set,                      // successful write-through puts
-  set_failed,               // failed write-through puts
-  invalidation,             // entries invalidated by mutations
-  delete_,                  // deletes confirmed at the first attempt
-  delete_failed,            // failed deletes, queued for a retry
-  subtree_generation_bump,  // commits of subtree mutations; the cache RFC increments a "generation" instead
+  fill_failed,    // fills that the provider did not store
+  set,            // entries that a write has stored in the provider (write-through)
+  set_failed,     // entries that a write has failed to store in the provider
+  invalidation,   // entries invalidated by mutations
+  delete_,        // deletes of entries that the provider completed at the first attempt
+  delete_failed,  // deletes of entries that failed, and were queued for a retry
+  // Commits of mutations of a whole subtree. The name comes from OpenViking's RFC for a distributed cache, which
+  // increments a "generation" number for such a mutation.
+  subtree_generation_bump,
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,        // entries whose version the backend confirmed
@@ -61,12 +63,14 @@ enum class CacheCounter : uint8_t {
   // Failed deletes that did not fit in the InvalidationWorker's retry queue. Their entries stay in the provider, but
   // are not served, because lookups validate every entry.
   retry_queue_overflow,
-  cache_not_updated,  // mutations that changed the backend but returned ErrorCode::cache_not_updated (strict mode)
+  // Mutations that changed the backend but returned ErrorCode::cache_not_updated, because the cache could not be
+  // updated and is configured to report that (strict mode).
+  cache_not_updated,
 };
 inline constexpr size_t kCacheCounterCount = static_cast<size_t>(CacheCounter::cache_not_updated) + 1;
 inline constexpr CacheCounter kLastMountCounter = CacheCounter::bypass;
 
-// In the order of the enum.
+// The names of the counters, in the order of the enum CacheCounter.
 inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterNames = {
     "file_hit",
     "file_miss",

@@ -48,32 +48,34 @@ class HotKeys {
     static_assert(kSampleOneIn == 1 << 8);
     return reads % kSampleOneIn == position ? kSampleOneIn : 0;
   }
-  void record(PathView path, ObjectKind kind, uint64_t reads);  // `reads` is the weight from sample()
+  void record(PathView path, ObjectKind kind, uint64_t reads);  // `reads` is the result of sample()
   // Returns up to `max_keys` of the most frequently read keys at and below `path`, the most frequent first.
   std::vector<HotKey> top(PathView path, size_t max_keys) const;
-  // Like top(), but for all keys of the scope that contains `path`.
+  // Returns up to `max_keys` of the most frequently read keys in the scope that contains `path`. A scope is one of
+  // OpenViking's units of data, such as a resource (scope_length()).
   std::vector<HotKey> of_scope(PathView path, size_t max_keys) const;
   size_t scopes() const;
 
  private:
   static constexpr size_t kRows = 4;
   static constexpr size_t kColumns = 8192;
-  static constexpr uint64_t kDecayEvery = 1 << 20;  // reads
+  static constexpr uint64_t kDecayEvery = 1 << 20;  // all counts are halved after this many reads
   static constexpr uint32_t kUnsampledReads = 256;
   static constexpr uint32_t kSampleOneIn = 256;
   using Row = std::array<uint32_t, kColumns>;
   struct Scope {
-    std::vector<HotKey> hot;  // unordered
+    std::vector<HotKey> hot;  // the most frequently read keys of this subtree, in no particular order
     uint64_t reads = 0;
   };
   using Scopes = std::unordered_map<std::string, Scope>;
 
-  uint64_t add(uint64_t hash, uint64_t reads) RAGFS_REQUIRES(mutex_);  // returns the sketch's new estimate
+  // Adds `reads` to the count of the key with this hash, and returns the key's new estimated count.
+  uint64_t add(uint64_t hash, uint64_t reads) RAGFS_REQUIRES(mutex_);
   void decay() RAGFS_REQUIRES(mutex_);
   Scope& scope_of(PathView path) RAGFS_REQUIRES(mutex_);
 
-  // Counts the recorded reads, up to kUnsampledReads, and is not written after that. Every cache read loads it, so it
-  // has its own cache line.
+  // Counts the recorded reads, up to kUnsampledReads, and is not written after that. Every read of a cached entry loads
+  // this counter, so it has its own CPU cache line.
   alignas(64) std::atomic<uint32_t> recorded_{0};
   alignas(64) mutable Mutex mutex_;
   const std::unique_ptr<std::array<Row, kRows>> sketch_;  // guarded by mutex_

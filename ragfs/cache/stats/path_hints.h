@@ -14,7 +14,7 @@ namespace ragfs {
 
 class PathHints {
  public:
-  // `key` must be a well-mixed hash. Returns 0 for an unknown key.
+  // Returns the number that is stored for `key`, or 0 if there is none. `key` must be a well-mixed hash.
   uint32_t get(uint64_t key) const noexcept {
     const uint64_t slot = load(index_for(key));
     return slot >> 32 == key >> 32 ? static_cast<uint32_t>(slot) : 0;

@@ -28,20 +28,20 @@ class CallSlots {
   enum class Outcome : uint8_t {
     returned,
     abandoned,    // the caller has stopped waiting, but the call is still running
-    not_started,  // there was no slot or no thread
+    not_started,  // the limit of concurrent calls was reached, or no thread was available
   };
 
   explicit CallSlots(uint32_t limit);
 
-  // Takes a slot for a call that runs on the caller's thread. Destroying the result frees the slot. Returns nullptr if
-  // no slot has become free by `deadline`.
+  // Takes a slot, that is, permission for one concurrent call to the provider, for a call that runs on the caller's
+  // thread. Destroying the result frees the slot. Returns nullptr if no slot has become free by `deadline`.
   Slot acquire(Deadline deadline);
-  // Runs `call` on another thread, and waits for it until `deadline`. `call` must own its arguments and results,
-  // because it may outlive the caller. If abandoned calls hold all slots, returns `not_started` without waiting for a
-  // slot. While the call is abandoned, has_abandoned() returns true for `key_hash`.
+  // Runs `call` on another thread, and waits for it until `deadline`. After that, the call is *abandoned*: it continues
+  // without its caller, so `call` must own its arguments and results. While it is abandoned, has_abandoned() returns
+  // true for `key_hash`. If abandoned calls alone use up the limit of concurrent calls, returns `not_started` at once.
   Outcome run(std::function<void()> call, std::optional<uint64_t> key_hash, Deadline deadline);
   bool has_abandoned(uint64_t key_hash) const;
-  // Waits for the calls that have been abandoned so far.
+  // Waits for the calls that are still running although their callers have stopped waiting for them.
   void wait_for_abandoned(Deadline deadline) const;
 
  private:
@@ -60,7 +60,7 @@ class CallSlots {
   mutable Mutex mutex_;
   CondVar slot_free_;
   uint32_t used_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // Each of these tasks holds a slot.
+  // Each task in the next two containers counts toward the limit of concurrent calls.
   std::deque<std::shared_ptr<Task>> queued_ RAGFS_GUARDED_BY(mutex_);
   std::vector<std::shared_ptr<Task>> abandoned_ RAGFS_GUARDED_BY(mutex_);
   ThreadPool threads_;

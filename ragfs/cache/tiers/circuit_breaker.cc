@@ -8,8 +8,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kTroubleMemoryMs = 10'000;
-// The trouble score decides whether trouble() reports a breaker that is still closed. Each failure adds
-// kScoreOfFailure, and each success subtracts 1. A score of at least kScoreOfTrouble is reported.
+// A breaker keeps a score of recent failures, so that trouble() can report a failing provider before the breaker opens.
+// Each failure adds kScoreOfFailure, and each success subtracts 1. A score of at least kScoreOfTrouble is reported.
 constexpr uint32_t kScoreOfFailure = 10;
 constexpr uint32_t kScoreOfTrouble = 30;
 constexpr uint32_t kMaxTroubleScore = 100;
@@ -28,8 +28,9 @@ void CircuitBreaker::on_success() {
 void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bool is_slow) {
   const MutexLock lock(mutex_);
   if (!is_closed()) return;
-  // One node among many may get fewer than `failures_to_open` calls per window, so its breaker would never open. The
-  // window of a named node is therefore extended for as long as all its calls fail.
+  // One cache server among many may get fewer than `failures_to_open` calls within `window_ms`, so its breaker would
+  // never open. The breaker of a single server therefore keeps counting beyond that time, for as long as all its calls
+  // fail.
   const bool extends_window = !node_.empty() && window_successes_ == 0 && trouble_score_ > 0 && !trouble_end_.expired();
   if (trouble_end_.expired()) trouble_score_ = 0;
   if (trouble_score_ == 0) trouble_.is_partial = false;
@@ -38,10 +39,10 @@ void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bo
   trouble_.detail = reason;
   failed_key_ = key;
 
-  // One breaker covers all nodes of an engine. If only some nodes fail and callers can abandon all their calls, keep
-  // the breaker closed. The other nodes are still useful, and the failures are cheap: an abandoned call about doubles
-  // the time of a read, and a quick failure costs almost nothing. A few successes are also carried over into the next
-  // window, because that window may happen to begin with several keys of a failed node.
+  // One breaker covers all cache servers of an engine. If only some servers fail, and callers may stop waiting for any
+  // slow call (Abandon::all), keep the breaker closed. The other servers are still useful, and the failures are cheap:
+  // a slow call about doubles the time of a read, and a quick failure costs almost nothing. A few successes are also
+  // carried over into the next counting window, because it may happen to begin with several keys of a failed server.
   const bool tolerates_lost_nodes = config_.probes_with_puts && config_.abandon == Abandon::all;
   uint64_t percent_to_open = 25;
   if (tolerates_lost_nodes) percent_to_open = is_slow ? 75 : 90;
@@ -80,7 +81,8 @@ void CircuitBreaker::end_probe(bool has_passed) {
   open_ns_ += now_ns - changed_ns_;
   changed_ns_ = now_ns;
   window_end_ = Deadline::at_ns(0);
-  // Keep the score of an engine, because its probe may have been a put, which proves only that one node works.
+  // For an engine, keep the score of recent failures when the breaker closes. The successful test call may have been a
+  // put, which proves only that one of its cache servers works.
   if (!config_.probes_with_puts) trouble_score_ = 0;
   state_.store(BreakerState::closed);
 }

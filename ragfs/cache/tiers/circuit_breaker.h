@@ -30,13 +30,14 @@ enum class BreakerState : uint8_t { closed, open, probing };
 
 // Why the recent calls of a provider have failed.
 struct ProviderTrouble {
-  std::string detail;       // the last failure; names the failing nodes, if they are known
+  std::string detail;       // describes the last failure, and names the failing cache servers if they are known
   bool is_partial = false;  // true if only some calls fail, and others succeed
 };
 
 class CircuitBreaker {
  public:
-  // `config` must outlive the breaker. `node` is "" for the whole provider.
+  // `config` must outlive the breaker. `node` names the cache server that the breaker covers, or is "" if it covers the
+  // whole provider.
   CircuitBreaker(const GuardConfig& config, std::string node) : config_(config), node_(std::move(node)) {}
 
   const std::string& node() const { return node_; }
@@ -44,18 +45,18 @@ class CircuitBreaker {
   bool is_closed() const { return state() == BreakerState::closed; }
 
   void on_success();
-  // Records a failed call. `key` is one of the call's keys, and is kept for the next probe.
-  // `is_slow` means that the call was too late (WaitPolicy). A slow provider may pass its probes although its real
-  // calls fail. If the breaker has only just closed, such a failure therefore does not reset the pause to its shortest
-  // length.
+  // Records a failed call. `key` is one of the call's keys, and is kept for the next probe (test call).
+  // `is_slow` means that the call counts as failed because it took too long (WaitPolicy). A slow provider may pass its
+  // probes although its real calls fail. If the breaker has only just closed, such a failure therefore does not reset
+  // the pause before the next probe to its shortest length.
   void on_failure(const CacheKey& key, std::string_view reason, bool is_slow);
-  // If the breaker is open and its pause has ended, enters the state `probing` and returns the key of the last failed
-  // call. The caller must then send a probe and call end_probe(). Otherwise returns nullopt.
+  // If the breaker is open and it is time for a probe (a test call), enters the state `probing` and returns the key of
+  // the last failed call. The caller must then send the probe and call end_probe(). Otherwise returns nullopt.
   std::optional<CacheKey> begin_probe();
   void end_probe(bool has_passed);
 
-  // Returns the cause while the breaker is not closed, or while more than about a tenth of the recent calls fail.
-  // Otherwise returns nullopt.
+  // Returns why calls are failing, if the breaker is not closed or more than about a tenth of the recent calls have
+  // failed. Otherwise returns nullopt.
   std::optional<ProviderTrouble> trouble() const;
   uint64_t openings() const;
   int64_t open_ns() const;  // the total time for which the breaker was not closed
@@ -88,14 +89,14 @@ class NodeBreakers {
   // `config` must outlive this object.
   explicit NodeBreakers(const GuardConfig& config) : config_(config) {}
 
-  // The breaker of the keys whose node is not known.
+  // Returns the breaker for the keys whose cache server is not known.
   CircuitBreaker& unnamed() { return unnamed_; }
-  // Returns the breaker for a call to `node`. The breaker lives as long as this object. Once 4,096 nodes have their own
-  // breakers, further nodes share unnamed().
+  // Returns the breaker for a call to the cache server `node`. The breaker lives as long as this object. Once 4,096
+  // servers have their own breakers, further servers share the breaker unnamed().
   CircuitBreaker& use(const std::string& node);
-  // Returns the breakers that were used within 10 s of the latest call; the result is never empty. A node that no
-  // longer owns any keys gets no calls, so it drops out of the result and stops affecting the provider's reported
-  // health.
+  // Returns the breakers that were used within 10 s of the latest call; the result is never empty. A cache server that
+  // no longer owns any keys gets no calls, so its breaker drops out of the result and stops affecting the provider's
+  // reported health.
   std::vector<CircuitBreaker*> current();
   std::vector<CircuitBreaker*> all();
 
@@ -110,7 +111,7 @@ class NodeBreakers {
   CircuitBreaker unnamed_{config_, ""};
   mutable Mutex mutex_;
   std::map<std::string, Node> nodes_ RAGFS_GUARDED_BY(mutex_);
-  int64_t used_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // the latest Node::used_ns of all nodes
+  int64_t used_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // when any cache server's breaker was last used
 };
 
 }  // namespace ragfs

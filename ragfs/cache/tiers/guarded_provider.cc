@@ -20,7 +20,7 @@ bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
 }
 
-// Returns nullptr if no result counts as a failure.
+// Returns the first error in `results` that counts as a failure of the provider, or nullptr if there is none.
 template <typename R>
 const Error* first_failure(const std::vector<R>& results) {
   const auto found = std::ranges::find_if(results, [](const R& one) { return !one && counts_as_failure(one.error()); });
@@ -64,8 +64,8 @@ struct OwnedCall {
 
 GuardConfig GuardConfig::for_engine(int64_t timeout_ms) {
   GuardConfig config{.operation_timeout_ms = timeout_ms, .probes_with_puts = true};
-  // Make the window long enough for `failures_to_open` consecutive timeouts. Otherwise the breaker would never open if
-  // there is only one caller, which waits for each timeout in turn.
+  // Make the window in which the circuit breaker counts failures long enough for `failures_to_open` consecutive
+  // timeouts. Otherwise the breaker would never open if there is only one caller, which waits for each timeout in turn.
   config.window_ms = std::max(config.window_ms, 2 * timeout_ms * config.failures_to_open);
   return config;
 }
@@ -135,16 +135,16 @@ LatencyHistogram& GuardedProvider::latencies_of(CallKind kind) {
 
 // --- Probes ---
 
-// health() fails if any node of the provider fails, so it cannot be the only kind of probe. The breaker of a named node
-// is probed with one of that node's keys instead. For an engine, every second probe is a put, which needs only one
-// working node.
+// Sends a probe: the test call that decides whether an open circuit breaker closes again. health() fails if any cache
+// server of the provider fails, so it cannot be the only kind of probe. The breaker of a single server is probed with
+// one of that server's keys instead. For an engine, every second probe is a put, which needs only one working server.
 Result<void> GuardedProvider::send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key) try {
   const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
   // Probe with an erase and not with a get, because the key's value may be so large that a get always times out.
   if (!breaker.node().empty()) return provider_->erase(failed_key, deadline);
   const uint64_t number = probes_.fetch_add(1, std::memory_order_relaxed);
   if (!config_.probes_with_puts || number % 2 == 0) return provider_->health(deadline);
-  // Use a new key for each probe, because a fixed key might belong to the failed node.
+  // Use a new key for each test call, because a fixed key might belong to the cache server that has failed.
   const CacheKey key(fmt::format("ragfs-probe:put:{}", number));
   return provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, deadline);
 } catch (const std::exception&) {
@@ -175,8 +175,8 @@ bool GuardedProvider::admits(CircuitBreaker& breaker) {
 
 bool GuardedProvider::is_available() {
   if (in_process_) return admits(breakers_.unnamed());
-  // Probe all breakers, including those of nodes that no longer own any keys. The probe of such a node goes to the new
-  // owner of the key, and its success closes the breaker.
+  // Let every open circuit breaker send its test call, even if its cache server no longer owns any keys. The call then
+  // goes to the new owner of the key, and its success closes the breaker.
   for (CircuitBreaker* breaker : breakers_.all()) admits(*breaker);
   return std::ranges::all_of(breakers_.current(), &CircuitBreaker::is_closed);
 }
@@ -202,8 +202,9 @@ std::vector<R> GuardedProvider::run_and_record(const RemoteCall& call, std::span
   } else if (failure != nullptr) {
     call.breaker->on_failure(key, failure->message, is_too_late);
   }
-  // A batch in which only some keys have failed counts as both a failure and a success. If an engine has lost one node,
-  // almost every batch contains a key of that node, but the answers for the other keys are still useful.
+  // For the circuit breaker, a batch in which only some keys have failed counts as both a failure and a success. If an
+  // engine has lost one cache server, almost every batch contains a key of that server, but the answers for the other
+  // keys are still useful.
   const bool has_answer =
       failure == nullptr || std::ranges::any_of(results, [](const R& one) { return one.has_value(); });
   if (has_answer && !is_too_late) call.breaker->on_success();
@@ -220,8 +221,8 @@ std::vector<R> GuardedProvider::run_in_slot(const RemoteCall& call, std::span<co
   const auto run = [this, call, owned, invoke] {
     owned->results = run_and_record<R, Item>(call, owned->items, invoke);
   };
-  // Remember the key of an abandoned call only if the call has a single key. A slow batch does not show which of its
-  // keys is slow.
+  // If the caller stops waiting for this call, further calls for the same key are not sent while it runs. That applies
+  // only to a call with a single key, because a slow batch does not show which of its keys is slow.
   const auto key_hash = items.size() == 1 ? std::optional(key_of_item(items.front()).hash()) : std::nullopt;
   const CallSlots::Outcome outcome =
       slots_.run(run, key_hash, Deadline::earlier(call.deadline, waits_.wait_limit(call.weight)));
@@ -376,7 +377,8 @@ Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
-  // Wait for the abandoned calls first, so that an earlier put cannot store an entry again after it has been purged.
+  // First wait for the calls that are still running without their callers. Otherwise an earlier put could store an
+  // entry again after it has been purged.
   slots_.wait_for_abandoned(deadline);
   return provider_->erase_prefixes(prefixes, deadline);
 }
@@ -390,8 +392,8 @@ BreakerState GuardedProvider::state() const {
 }
 
 std::optional<ProviderTrouble> GuardedProvider::trouble() const {
-  // An in-process provider reports no trouble here. Its successes are not recorded, so its share of failures is
-  // unknown, and its disks report their health separately.
+  // Report no failures for an in-process provider. Its successes are not recorded, so its share of failures is unknown,
+  // and its disks report their health separately.
   if (in_process_) return std::nullopt;
   ProviderTrouble all;
   for (const CircuitBreaker* breaker : breakers_.current()) {

@@ -45,12 +45,16 @@ struct GuardLatencies {
 
 struct GuardCounts {
   uint64_t calls = 0;
-  uint64_t hits = 0;     // keys that a remote provider has returned, whether or not their entries were valid
-  uint64_t misses = 0;   // keys that a remote provider did not have
-  uint64_t shed = 0;     // calls that were not sent, because a breaker was open or an abandoned call was still running
-  uint64_t opened = 0;   // transitions from closed to open
-  uint64_t open_ns = 0;  // total time during which a breaker was not closed; the longest among the nodes
-  std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
+  uint64_t hits = 0;    // keys that a remote provider has returned, whether or not their entries were valid
+  uint64_t misses = 0;  // keys that a remote provider did not have
+  // Calls that were not sent, because a circuit breaker was open, or because an earlier call for the same key was still
+  // running after its caller had stopped waiting.
+  uint64_t shed = 0;
+  uint64_t opened = 0;  // how often a circuit breaker has gone from closed to open
+  // The total time for which the circuit breaker was not closed. If each cache server has its own breaker, this is the
+  // largest of their totals.
+  uint64_t open_ns = 0;
+  std::array<uint64_t, kErrorCodeCount> errors{};  // the number of errors for each ErrorCode
 };
 
 class GuardedProvider {
@@ -61,8 +65,8 @@ class GuardedProvider {
   const ProviderCapabilities& capabilities() const { return capabilities_; }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
   bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }
-  // Returns false while the breaker of any node rejects calls. It may send probes (see CircuitBreaker), and each probe
-  // can block the caller for up to one timeout.
+  // Returns false while the circuit breaker of any cache server rejects calls. It may send test calls to the servers
+  // whose breakers are open, and each of these can block the caller for up to one timeout.
   bool is_available();
   // Reports the duration of a backend read. WaitPolicy compares the provider's calls with these durations to decide
   // whether the provider is slow.
@@ -72,8 +76,9 @@ class GuardedProvider {
   CacheProvider& provider() { return *provider_; }
   const CacheProvider& provider() const { return *provider_; }
 
-  // The following methods are those of CacheProvider. A call that takes a deadline ends by that deadline or after
-  // operation_timeout_ms, whichever is earlier. Neither applies to an in-process provider.
+  // The following methods pass each call to the CacheProvider method of the same name. A call that takes a deadline
+  // ends by that deadline or after operation_timeout_ms, whichever is earlier. Neither limit applies to an in-process
+  // provider.
   void prefetch(uint64_t key_hash) const noexcept {
     if (in_process_) provider_->prefetch(key_hash);
   }
@@ -90,9 +95,9 @@ class GuardedProvider {
   }
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline);
   Result<void> erase(const CacheKey& key, Deadline deadline);
-  // Repeats an erase that has failed; for a background thread. The call is never abandoned before its timeout.
-  // Its outcome is not reported to the breaker, because the retries for one failed node would otherwise make up most of
-  // the calls, and make the whole provider look broken.
+  // Repeats an erase that has failed. It is meant for a background thread, so it waits for the full timeout even if the
+  // provider is slow. Its outcome is not reported to the circuit breaker, because the retries for one failed cache
+  // server would otherwise make up most of the calls, and make the whole provider look broken.
   Result<void> retry_erase(const CacheKey& key);
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline);
   std::vector<GetResult> peek_many(std::span<const CacheKey> keys, Deadline deadline);
@@ -106,12 +111,14 @@ class GuardedProvider {
   // erase_prefixes() is for operator commands, so only `deadline` applies, and not operation_timeout_ms.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 
-  // Returns `closed` if the breaker of at least one node is closed, so that the provider is at least partly usable.
+  // Returns `closed` if the circuit breaker of at least one cache server is closed, so that the provider is at least
+  // partly usable.
   BreakerState state() const;
-  // Returns the cause while calls keep failing or a node's breaker is not closed. Otherwise returns nullopt.
+  // Returns why calls are failing, if they keep failing or the circuit breaker of a cache server is not closed.
+  // Otherwise returns nullopt.
   std::optional<ProviderTrouble> trouble() const;
   GuardCounts counts() const;
-  // Covers only calls that reached the provider.
+  // Returns the durations of the gets, puts and erases. Calls that did not reach the provider are not included.
   GuardLatencies latencies() const { return {gets_.snapshot(), puts_.snapshot(), erases_.snapshot()}; }
 
  private:
@@ -120,18 +127,18 @@ class GuardedProvider {
   struct RemoteCall {
     CallKind kind;
     CircuitBreaker* breaker;
-    int64_t weight;  // see WaitPolicy
+    int64_t weight;  // the number of consecutive backend reads that would do the same work as this call
     Deadline deadline;
   };
 
   // In the following templates, an Item is a CacheKey or a PutItem, and `invoke(items, deadline)` calls the provider.
   // `invoke` must capture only `this`, because an abandoned call outlives its caller.
 
-  // Makes one call, for an `invoke` that returns a single result for all items.
+  // Makes one call to the provider, for an operation (`invoke`) that returns a single result for all `items`.
   template <typename R, typename Item, typename Invoke>
   R call_once(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
-  // Splits `items` by their nodes and by the provider's batch limit, and makes a call for each part. This template and
-  // the following ones return one result per item.
+  // Splits `items` by the cache servers that own their keys and by the provider's limit for a batch, and makes a call
+  // for each part. This template and the following ones return one result per item.
   template <typename R, typename Item, typename Invoke>
   std::vector<R> call_by_node(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
   template <typename R, typename Item, typename Invoke>
@@ -148,11 +155,12 @@ class GuardedProvider {
 
   Deadline call_deadline(Deadline deadline) const;
   bool may_abandon(CallKind kind) const;
-  // True if an abandoned call for `key` is still running. A new call for that key is then not sent, because it would
-  // probably be abandoned too.
+  // True if an earlier call for `key` is still running, although its caller has stopped waiting. A new call for that
+  // key is then not sent, because it would probably be just as slow.
   bool is_stuck(CallKind kind, const CacheKey& key) const;
   CircuitBreaker& breaker_of(const CacheKey& key) { return breakers_.use(provider_->node_of(key)); }
-  // Returns true if the breaker is closed. If the breaker is open and its pause has ended, sends a probe first.
+  // Returns true if the circuit breaker is closed, and so allows calls. If it is open and the time for its next test
+  // call has come, sends that call first.
   bool admits(CircuitBreaker& breaker);
   void probe(CircuitBreaker& breaker, const CacheKey& failed_key);
   Result<void> send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key);
@@ -164,7 +172,8 @@ class GuardedProvider {
   void count_error(const Error& error);
   void record_in_process_error(const Error& error);
   LatencyHistogram& latencies_of(CallKind kind);
-  // Returns `histogram` if this call is sampled, otherwise nullptr.
+  // Returns `histogram` if the duration of this call is to be measured, and otherwise nullptr. Only a sample of the
+  // calls to an in-process provider is measured.
   LatencyHistogram* timed(LatencyHistogram& histogram) const;
 
   const std::shared_ptr<CacheProvider> provider_;

@@ -45,7 +45,8 @@ Deadline WaitPolicy::wait_limit(int64_t weight) const {
 
 void WaitPolicy::record_backend_read(int64_t elapsed_ns) {
   const MutexLock lock(mutex_);
-  // The upper bound keeps one large file or one retry from dominating the average.
+  // Update the moving average of the duration of backend reads. Each sample is capped, so that one large file or one
+  // retry does not dominate the average.
   backend_ns_ += (std::clamp<int64_t>(elapsed_ns, 0, 2 * backend_ns_ + kMinHealthyNs) - backend_ns_) / 8;
 }
 

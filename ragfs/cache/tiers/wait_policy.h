@@ -27,17 +27,21 @@ namespace ragfs {
 
 class WaitPolicy {
  public:
-  enum class Timing : uint8_t { tolerated, too_late };  // too_late: the call was late, and the state is `slow`
+  // The result of record_call(). `too_late` means that the call took longer than both a backend read and a healthy
+  // provider would, at a time when the provider counts as slow.
+  enum class Timing : uint8_t { tolerated, too_late };
 
   explicit WaitPolicy(int64_t timeout_ms);
 
   bool is_slow() const { return state_.load(std::memory_order_relaxed) == State::slow; }
-  // Returns the time at which a caller should abandon a call that begins now. For use in the state `slow`.
+  // Returns the time at which a caller should stop waiting for a call that begins now, while the provider counts as
+  // slow. `weight` is the number of consecutive backend reads that would do the same work as the call.
   Deadline wait_limit(int64_t weight) const;
 
   void record_backend_read(int64_t elapsed_ns);
-  // Records a call that has returned. `elapsed_ns` is its whole duration, even if the caller has abandoned it earlier.
-  // A failed call never reduces the debt.
+  // Records a call to the provider that has returned. `elapsed_ns` is its whole duration, even if the caller has
+  // stopped waiting earlier. A failed call never counts as evidence that the provider is fast again, however quick it
+  // was.
   Timing record_call(int64_t elapsed_ns, int64_t weight, bool has_failed);
 
  private:
@@ -49,11 +53,14 @@ class WaitPolicy {
 
   mutable Mutex mutex_;
   int64_t debt_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  Deadline calm_at_ RAGFS_GUARDED_BY(mutex_);  // five seconds after the last late call
-  // Moving averages of durations, for a call of weight 1.
+  // A slow provider cannot count as normal again before this time, five seconds after its last late call.
+  Deadline calm_at_ RAGFS_GUARDED_BY(mutex_);
+  // The next three members are moving averages of durations. `backend_ns_` is that of one backend read, and the other
+  // two are for a call to the provider that does the same amount of work.
   int64_t backend_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t answer_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the provider's successful calls that were not late
-  int64_t healthy_ns_ RAGFS_GUARDED_BY(mutex_);     // the time that a healthy provider may need at the current CPU load
+  // The average duration of the provider's successful calls, without those that took too long.
+  int64_t answer_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t healthy_ns_ RAGFS_GUARDED_BY(mutex_);  // the time that a healthy provider may need at the current CPU load
 };
 
 }  // namespace ragfs
