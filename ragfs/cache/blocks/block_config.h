@@ -31,7 +31,8 @@ struct BlockConfig {
   uint64_t small_file_bytes() const { return 4 * block_bytes; }  // 1 MiB: only larger files have blocks
   // 4 MiB: a long read is split into parallel backend requests of at most this size.
   uint64_t segment_bytes() const { return 16 * block_bytes; }
-  // 8 MiB: limits the range that is requested from the backend while the file's version is not known yet.
+  // 8 MiB: limits the range that is requested from the backend while the file's version is not known yet. If the cache
+  // policy's `max_bytes` for the file is larger, that is the limit instead.
   uint64_t first_request_bytes() const { return 32 * block_bytes; }
   uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: the read-ahead of one reader
   uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: the read-ahead of all readers together

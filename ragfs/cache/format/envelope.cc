@@ -35,10 +35,10 @@ struct Header {
   uint32_t mode;
   uint32_t payload_size;
   uint16_t version_size;
-  uint16_t scope_size;  // length of the path's prefix that names its scope; see scope_length()
   // The length of the path's prefix that names its scope: one of OpenViking's units of data, such as a resource or a
   // session (scope_length()).
-  uint8_t digest_kind;
+  uint16_t scope_size;
+  uint8_t digest_kind;  // always 0 and never read; other values are reserved for a content digest (xxh3, sha256)
   uint8_t reserved[3];
 };
 static_assert(sizeof(Header) == 96);

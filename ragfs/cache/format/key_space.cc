@@ -26,7 +26,7 @@ bool is_plain_part(std::string_view part) {
   for (const char c : part) {
     if (!kIsKeyChar[static_cast<unsigned char>(c)]) return false;
   }
-  // A name that looks like the result of hashing ("h_" and 22 characters) may not appear unchanged in a key. It is
+  // A name that looks like the result of hashing ("h_" and 22 characters) must not appear unchanged in a key. It is
   // hashed too, so that it cannot collide with the hashed form of another name.
   return !(part.size() == kMaxPlainPart && part.starts_with("h_"));
 }

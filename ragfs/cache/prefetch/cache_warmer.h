@@ -33,11 +33,12 @@ class CacheWarmer {
         walker_(walker),
         executor_(executor) {}
 
-  // Returns the most frequently read entries at and below `path`, the most frequent first. Paths are relative to the
-  // mount.
+  // Returns the keys of the most frequently read entries at and below `path`, the most frequent first. Paths are
+  // relative to the mount.
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
-  // Looks up the most frequently read entries at and below `path` in batches, and fills the missing ones in parallel.
-  // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
+  // Looks up the most frequently read entries at and below `path` in batches, and fills the missing ones in parallel on
+  // the executor. An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of
+  // failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
   // Walks the subtree at `path`, loads its listings, and does with each file what `pass` says. Each call does one step

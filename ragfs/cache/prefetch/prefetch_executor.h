@@ -125,7 +125,8 @@ class PrefetchExecutor {
   int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t reads_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t measured_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // when the read rate was last measured
-  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;             // when the read rate was last found to be low
+  // When the read rate was last found to be low, or when the measurements resumed after a pause.
+  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::array<std::deque<Task>, kPrefetchPriorities> queues_ RAGFS_GUARDED_BY(mutex_);
   std::map<const CacheCounters*, Owner> owners_ RAGFS_GUARDED_BY(mutex_);

@@ -195,7 +195,7 @@ void Prefetcher::continue_sequence(PathView path) {
          [this, at = Path(path.parent()), name = std::string(path.name())] { read_sequence(at, "", name); });
 }
 
-// This method runs on every miss, so the cheap tests come first.
+// This method may run on every miss, so the cheap tests come first.
 void Prefetcher::enter_scope(PathView path) {
   if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !can_fill()) return;
   const CachePath target = mount_.cache_path(path);

@@ -105,8 +105,7 @@ class Prefetcher {
   //   has just appeared in a listing. `listing` also covers the neighbors of a directory whose files are being read.
   // - `sequence`: the files of the entry's directory are being read in the order of the listing.
   // - `named`: an `.overview.md` that was just read mentions the entry.
-  // - `hot`: the entry is among the most frequently read ones of a subtree (a scope, see hot_keys.h) that is being
-  // read.
+  // - `hot`: a subtree (a scope, see hot_keys.h) is being read, and the entry is among its most frequently read ones.
   // - `warm`: warm() has requested the entry.
   // - `sibling`: several files of the entry's directory are being read, in any order.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm, sibling };

@@ -23,8 +23,8 @@ class StateDir {
   // Returns $XDG_STATE_HOME/ragfs/<name>, else ~/.local/state/ragfs/<name>, else "".
   static std::string default_path(std::string_view name);
 
-  // Checks that clients of RAGFS cannot modify the state directory. Symbolic links are resolved first.
-  // Errors: config if the state directory is one of the directories in `served`, or is inside one.
+  // Checks that the state directory is outside the directories in `served`, which clients of RAGFS can modify. Symbolic
+  // links are resolved first. Errors: config if the state directory is one of those directories, or is inside one.
   Result<void> check_outside(const std::vector<std::string>& served) const;
 
   bool configured() const { return !path_.empty(); }

@@ -9,7 +9,7 @@
 
 namespace ragfs {
 
-// Says what the warm-up of a subtree does with each file. With every value, it loads the listings.
+// Says what the warm-up of a subtree does with each file. The listings are loaded in all three cases.
 enum class WarmPass : uint8_t {
   count,  // only counts the file
   load,   // reads the file unless it is cached

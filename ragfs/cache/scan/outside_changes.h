@@ -24,7 +24,8 @@ namespace ragfs {
 
 class OutsideChanges {
  public:
-  // `warn` is called with the changed path when an exclusive mount finds an outside change. It may be empty.
+  // `warn` is called with one of the changed paths when an exclusive mount finds an outside change. The function may be
+  // empty.
   OutsideChanges(MountCacheState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
 
   // Handles an event of a DirectoryWatcher. While `path` has an open intent, it does nothing and returns false, because
@@ -58,7 +59,7 @@ class OutsideChanges {
   // Call it for a file that differs from its `entry`, if the log could not prove that entry current
   // (Validity::unconfirmed). The change is not reported to other processes, because an earlier report may have covered
   // it. But if this process has already stopped treating the mount as exclusive (suspend()), and no RAGFS mutation
-  // explains the difference, that period is prolonged.
+  // explains the difference, the mount stays non-exclusive for an hour from now.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
   // Call it for a file that differs from its `entry` while the log cannot be polled. The difference is remembered. When
   // the log answers again, the difference is reported as an outside change unless a mutation explains it.

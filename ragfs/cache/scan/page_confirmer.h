@@ -25,8 +25,8 @@ class PageConfirmer {
     bool was_used = false;
   };
   struct Outcome {
-    // The number of files and listings in this result for which an earlier scan's record of the version (a
-    // confirmation) has allowed a cache hit.
+    // The number of listed files and directories whose previous confirmation has allowed a cache hit. A confirmation is
+    // a record of the version that the backend had.
     size_t uses = 0;
     std::vector<Listing> listings;
     // True if a scan of the whole tree could not record a version, because the table for its confirmations is full.
@@ -40,9 +40,10 @@ class PageConfirmer {
 
   explicit PageConfirmer(const MountCacheState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
 
-  // Records the versions of the files in `page`, and of the directories whose last keys it contains, so that cached
-  // entries with these versions count as revalidated. `page` is the result of KeyLister::list_keys(after), and `start`
-  // has the stamp and time from just before that call.
+  // Records the versions of the files in `page`, so that cached entries with these versions count as revalidated. Does
+  // the same for the listing of each directory whose keys have now all been seen, in this page or in consecutive pages
+  // that end with it. `page` is the result of KeyLister::list_keys(after), and `start` has the stamp and time from just
+  // before that call.
   Outcome add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
   // Records the versions of the listing of `directory` and of the files in it, so that cached entries with these
   // versions count as revalidated. `entries` is the result of a read_dir() that began at `start`.

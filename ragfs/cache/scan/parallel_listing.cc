@@ -16,10 +16,10 @@ constexpr size_t kMaxListingFailures = 16;
 constexpr int64_t kPauseAfterFailureMs = 1'000;
 constexpr int64_t kIdleWorkerPollMs = 100;
 
-// Returns how often a range of keys may be split between two workers, once `pages` pages have been listed. There is a
-// limit, because each split may waste a request. Each of the first 128 pages allows one split, because many splits are
-// needed to get past a prefix that all keys share. In addition, every 16th page allows one, which keeps the workers
-// busy later.
+// Returns the total number of splits that are allowed once `pages` pages have been listed. A split divides a range of
+// keys between two workers. There is a limit, because each split may waste a request. Each of the first 128 pages
+// allows one split, because many splits are needed to get past a prefix that all keys share. In addition, every 16th
+// page allows one, which keeps the workers busy later.
 size_t max_splits(size_t pages) { return std::min<size_t>(pages, 128) + pages / 16; }
 
 // True if incrementing the byte at `index`, and dropping the later ones, yields a key that every store accepts.
@@ -117,7 +117,7 @@ ParallelListing::RangeRef ParallelListing::find_or_split_range() {
   RangeRef widest = ranges_.end();
   std::string split_key;
   for (RangeRef range = ranges_.begin(); range != ranges_.end(); ++range) {
-    // Choose the key at which this range would be split between two workers. It may be no longer than the prefix that
+    // Choose the key at which this range would be split between two workers. It must not be longer than the prefix that
     // the keys of the previous page shared. A longer key would probably lie within the next page, so the split would
     // gain nothing.
     std::optional<std::string> key = shortest_key_between(range->after, range->last, range->shared_bytes);

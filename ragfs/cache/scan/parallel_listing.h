@@ -35,7 +35,8 @@ class ParallelListing {
 
   // Lists all keys of the mount with at most `max_requests` requests, which must not exceed kMaxRequests.
   // Errors: too_large if there are too many keys for those requests, or for the table that records their versions;
-  // cancelled if the recorded versions could no longer revalidate any entry; timeout; those of KeyLister::list_keys().
+  // cancelled if the recorded versions could no longer revalidate any entry; timeout; the errors of
+  // KeyLister::list_keys().
   Result<void> run(size_t max_requests);
   size_t requests() const;
   // True if the error is unlikely to go away soon, so that an early retry would be useless.

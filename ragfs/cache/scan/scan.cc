@@ -78,9 +78,9 @@ void Scan::cover_ranges(size_t max_requests) {
         passed = last;
         continue;
       }
-      // A range that no scan has listed yet (`scan == 0`) has only one key. If the cached keys reach to the end of the
-      // previous page (`is_dense`), that key is probably within the next page. In that case, continue directly after
-      // the previous page instead of starting at the key.
+      // A range that no scan has listed yet (`scan == 0`) has only one key. If a planned range extended to the end of
+      // the previous page (`is_dense`), that key is probably within the next page. In that case, continue directly
+      // after the previous page instead of starting at the key.
       const bool continues = end.is_dense && has_spare && range.scan == 0;
       const std::string after = continues ? end.key : std::max(end.key, range.after);
       std::optional<PageEnd> covered = cover_page(after, /*explores=*/false, max_requests);

@@ -136,8 +136,8 @@ std::string ScanPlan::skip_covered(std::string after) const {
 }
 
 // A range that no scan has listed yet has a single key, while the other ranges stand for whole pages. The single keys
-// get their own share of `count`. Their read counts cannot be compared with those of a page, because the page around a
-// single key may contain many more keys that are being read.
+// get their own share of `count`. Their `uses` (estimates of how much they are read) cannot be compared with those of a
+// page, because the page around a single key may contain many more keys that are being read.
 std::vector<std::string> ScanPlan::most_used_ranges(size_t count) const {
   const auto pending = pending_by_uses(ranges_, scan_);
   const auto used_pages = static_cast<size_t>(std::ranges::count_if(

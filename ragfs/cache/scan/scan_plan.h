@@ -27,9 +27,11 @@ class ScanPlan {
   static constexpr std::string_view kAboveAllKeys = "\xff";
 
   struct Usage {
-    // Counts the reads of the entries in this range of keys, or of this listing. Each scan reduces it by a quarter.
+    // Estimates how much this range of keys or this listing is read. An entry adds about 1 for each period between two
+    // scans in which it is read. Each scan reduces the total by a quarter.
     double uses = 0;
-    // The time of the last read. Until there is one, it is the time when the range or listing was added to the plan.
+    // The time at which the plan last learned of a read or a stored entry. Until then, it is the time when the range or
+    // listing was added to the plan.
     int64_t used_at_ns = 0;
     // True if this process knows of a cached entry here. Even if it is false, another process may have stored entries
     // in the provider.
@@ -52,7 +54,8 @@ class ScanPlan {
   // a long time.
   void begin_scan(int64_t now_ns);
   // Records that the current scan has listed `page`, whose keys start above `after`, and merges the planned ranges of
-  // keys within it into one range. `uses` is the number of the page's entries that were read since their previous scan.
+  // keys within it into one range. `uses` is the number of the page's entries whose previous revalidation has allowed a
+  // cache hit.
   // With `explores`, the whole page becomes a range, even if it has no cached key.
   // Returns the merged range, or nullptr if there is none. Pointers to ranges are valid until the plan is next changed.
   const std::pair<const std::string, Range>* cover_page(const std::string& after, const KeyPage& page, size_t uses,

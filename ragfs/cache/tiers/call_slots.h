@@ -36,9 +36,10 @@ class CallSlots {
   // Takes a slot, that is, permission for one concurrent call to the provider, for a call that runs on the caller's
   // thread. Destroying the result frees the slot. Returns nullptr if no slot has become free by `deadline`.
   Slot acquire(Deadline deadline);
-  // Runs `call` on another thread, and waits for it until `deadline`. After that, the call is *abandoned*: it continues
-  // without its caller, so `call` must own its arguments and results. While it is abandoned, has_abandoned() returns
-  // true for `key_hash`. If abandoned calls alone use up the limit of concurrent calls, returns `not_started` at once.
+  // Runs `call` on another thread, and waits for it until `deadline`. If the call has not returned by then, it is
+  // *abandoned*: it continues without its caller, so `call` must own its arguments and results. While it is abandoned,
+  // has_abandoned() returns true for `key_hash`. If abandoned calls alone use up the limit of concurrent calls, returns
+  // `not_started` at once.
   Outcome run(std::function<void()> call, std::optional<uint64_t> key_hash, Deadline deadline);
   bool has_abandoned(uint64_t key_hash) const;
   // Waits for the calls that are still running although their callers have stopped waiting for them.

@@ -221,8 +221,8 @@ std::vector<R> GuardedProvider::run_in_slot(const RemoteCall& call, std::span<co
   const auto run = [this, call, owned, invoke] {
     owned->results = run_and_record<R, Item>(call, owned->items, invoke);
   };
-  // If the caller stops waiting for this call, further calls for the same key are not sent while it runs. That applies
-  // only to a call with a single key, because a slow batch does not show which of its keys is slow.
+  // If the caller stops waiting for this call, remember its key, so that is_stuck() can reject further calls for that
+  // key. Do so only for a call with a single key, because a slow batch does not show which of its keys is slow.
   const auto key_hash = items.size() == 1 ? std::optional(key_of_item(items.front()).hash()) : std::nullopt;
   const CallSlots::Outcome outcome =
       slots_.run(run, key_hash, Deadline::earlier(call.deadline, waits_.wait_limit(call.weight)));

@@ -39,9 +39,8 @@ class WaitPolicy {
   Deadline wait_limit(int64_t weight) const;
 
   void record_backend_read(int64_t elapsed_ns);
-  // Records a call to the provider that has returned. `elapsed_ns` is its whole duration, even if the caller has
-  // stopped waiting earlier. A failed call never counts as evidence that the provider is fast again, however quick it
-  // was.
+  // Records a finished call to the provider. `elapsed_ns` is its whole duration, even if the caller has stopped waiting
+  // earlier. A failed call never counts as evidence that the provider is fast again, however quick it was.
   Timing record_call(int64_t elapsed_ns, int64_t weight, bool has_failed);
 
  private:
