@@ -16,13 +16,15 @@ namespace {
 constexpr std::string_view kAttributeFormat = "ragfs-attributes 1";
 constexpr uint64_t kHasModeFlag = 0x1000;
 constexpr uint64_t kPlaintextFlag = 0x2000;
-// The file format has no field for retry folders. Each is therefore stored as an entry with mode 0 under a key that is
-// not the path of any file: this prefix, the hash of the failed path, and then the path of the trash folder.
+// A retry folder is the trash folder that a failed removal or overwrite has used, and that its retry uses again. The
+// table's file format has no field for it. It is therefore stored as an entry with mode 0, under a key that is not the
+// path of any file: this prefix, the hash of the failed path, and then the path of the trash folder.
 constexpr std::string_view kRetryKeyPrefix = "/.ragfs-mirror/retry-";
 
 std::string retry_key_of(PathView path) { return fmt::format("{}{:016x}", kRetryKeyPrefix, hash64(path.text())); }
 
-// Returns the path in the backup that an entry refers to. For the entry of a retry, that is the trash folder.
+// Returns the path in the backup that a key of the table refers to. That is the key itself, except for a key that
+// records the trash folder of a failed attempt (kRetryKeyPrefix): such a key refers to that folder.
 PathView subject_of_key(std::string_view key) {
   const PathView path = PathView::from_normal(key);
   if (!key.starts_with(kRetryKeyPrefix)) return path;
@@ -136,7 +138,8 @@ std::optional<Path> AttributeTable::retry_folder(PathView path) const {
 
 void AttributeTable::set_retry_folder(PathView path, const std::optional<Path>& folder) {
   const auto key_of = [&](const Path& used) { return *Path::parse(retry_key_of(path) + used.text()); };
-  // Clear the earlier entries in a loop, because concurrent rounds may each have stored a retry folder for this path.
+  // Clear the trash folders that were recorded for this path before. There can be several, because concurrent mirrors
+  // may each have recorded their own.
   while (const std::optional<Path> old = retry_folder(path)) set(key_of(*old), {});
   if (folder) set(key_of(*folder), {.mode = 0});
 }

@@ -19,12 +19,13 @@ namespace ragfs {
 inline constexpr uint32_t kCopiedModeBits = 0777;
 
 struct CopyAttributes {
-  std::optional<uint32_t> mode = {};  // the original's mode, if it differs from AttributeTable::implied_mode()
-  bool is_plaintext = false;          // the original is unencrypted, although its mount is encrypted
+  // The permission bits of the primary's file. Set only if they differ from AttributeTable::implied_mode().
+  std::optional<uint32_t> mode = {};
+  bool is_plaintext = false;  // the original is unencrypted, although its mount is encrypted
   friend bool operator==(const CopyAttributes&, const CopyAttributes&) = default;
 };
 
-// The stored form of the table. A value type.
+// The contents of the file in which an AttributeTable is stored. A value type.
 struct AttributeFile {
   // Errors: invalid_data.
   static Result<AttributeFile> decode(std::string_view bytes);
@@ -42,7 +43,8 @@ class AttributeTable {
   enum class Loaded : uint8_t { from_file, no_file };
   // Errors: invalid_data; those of the storage.
   Result<Loaded> load();
-  // Creates the table's file unless it exists. `file_mode` becomes the default mode: files with it need no entry.
+  // Creates the table's file unless it exists. `file_mode` becomes the table's default permission bits, so a file that
+  // has these bits needs no entry in the table.
   Result<void> create(uint32_t file_mode);
   // Merges the unsaved changes of this object into the stored table. Errors: those of update_file().
   Result<void> save();
@@ -58,9 +60,10 @@ class AttributeTable {
   void set_retry_folder(PathView path, const std::optional<Path>& folder);
   bool has_retry_folders() const;
 
-  // Returns the mode that the original of `copy` is assumed to have if the table has no entry for it.
+  // Returns the default permission bits for `copy`. If the table has no entry for a copy, the primary's file is assumed
+  // to have these bits.
   uint32_t implied_mode(const FileInfo& copy) const;
-  // Returns the mode of the original of `copy`, which is stored at `path`.
+  // Returns the permission bits that the primary's file had. `copy` is its copy, which the backup stores at `path`.
   uint32_t mode_of(PathView path, const FileInfo& copy) const { return get(path).mode.value_or(implied_mode(copy)); }
 
  private:

@@ -74,15 +74,15 @@ Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& re
 Result<BackupLease::Standing> BackupLease::read_standing(OwnershipRecord& record) {
   Deadline expiry = Deadline::in_ms(kLeaseMs);
   Standing standing = Standing::current;
-  // If the result is not `current`, read both sides once more. Another process may have paired them between our read of
-  // the backup and our read of the primary.
+  // If the backup does not seem to belong to this primary, read the state of both once more. Another process may have
+  // made this mount the backup's primary between our read of the backup and our read of the primary.
   for (int attempt = 0; attempt < 2; ++attempt) {
     RAGFS_ASSIGN_OR_RETURN(record, read_ownership_record(trees_.ctx, *trees_.copies.raw));
     RAGFS_ASSIGN_OR_RETURN(standing, standing_of(record));
     if (standing == Standing::current) break;
   }
-  // If the reads took longer than the lease, read the backup's record again. A read of the primary waits while the
-  // primary has an outage, and the backup may have been promoted during that wait.
+  // If the reads took longer than the lease, read the backup's ownership record again. A read of the primary waits
+  // while the primary has an outage, and the backup may have been promoted to a primary itself during that wait.
   if (standing == Standing::current && expiry.expired()) {
     expiry = Deadline::in_ms(kLeaseMs);
     RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord latest, read_ownership_record(trees_.ctx, *trees_.copies.raw));
@@ -105,7 +105,8 @@ Result<void> BackupLease::forbid_claim() {
   RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
   if (!has_data) return {};
   return trees_.primary.update_pairings(trees_.ctx, [&](PairingTable& pairings) -> Result<void> {
-    // Register the backup's name with a random ID. Later checks then find Standing::other_storage and refuse.
+    // Add the backup's name to the primary's list of backups, with a made-up ID. To later checks, the backup then looks
+    // like a known backup whose storage was replaced (Standing::other_storage), so they refuse to use it.
     pairings.raise_generation(random_u64() | 1, trees_.backup.options().name);
     return {};
   });
@@ -163,7 +164,8 @@ Result<void> BackupLease::acquire(Authority authority) {
   }
   state_ = State::acquired;
   if (standing != Standing::current) RAGFS_RETURN_IF_ERROR(pair());
-  // Raise the generation of a newly paired backup at once, because that also adds it to the primary's PairingTable.
+  // A backup that has just accepted this primary has a generation counter of 0. Raise the counter at once, because that
+  // step also adds the backup to the primary's list of backups (PairingTable).
   return record_.header.generation == 0 ? raise_generation() : Result<void>();
 }
 
@@ -173,7 +175,8 @@ Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const
   if (authority < Authority::taking_over) return standing == Standing::unpaired;
   if (record_.header.primary_id != 0) return trees_.primary_has_all_copies(record_);
 
-  // The backup has no ownership record, so treat all of its data as copies. A restore does the same.
+  // The backup has no ownership record, which would say which paths a mirror wrote. Treat all of its data as copies of
+  // the primary's files, as a restore does too.
   RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
   if (!has_data) return standing == Standing::unpaired;
   RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, trees_.copies.raw->read_dir(trees_.ctx, PathView()));
@@ -188,7 +191,7 @@ Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const
 // know that ID, so the backup refuses them.
 Result<void> BackupLease::pair() {
   const BackupHeader judged = record_.header;
-  RAGFS_DCHECK(judged.role == BackupRole::backup);  // no authority accepts a promoted backup
+  RAGFS_DCHECK(judged.role == BackupRole::backup);  // a backup that was promoted to a primary never gets here
   BackupHeader paired = judged;
   RAGFS_ASSIGN_OR_RETURN(paired.primary_id, trees_.primary.read_or_create_id(trees_.ctx));
   paired.backup_id = random_u64() | 1;
@@ -201,7 +204,7 @@ Result<void> BackupLease::pair() {
     if (record.header == judged) record.header = paired;
     return {};
   }));
-  // Check the stored header again, because another process may have paired the backup before us.
+  // Check the stored header again, because another process may have made itself the backup's primary before us.
   return renew();
 }
 
@@ -209,8 +212,8 @@ Result<void> BackupLease::raise_generation() {
   RAGFS_DCHECK(state_ != State::not_acquired);
   if (state_ == State::generation_raised || !trees_.backup.options().is_persistent) return {};
   Result<void> stored = store_generation();
-  // Continue without a new generation if either side is full or read-only. Such a primary must still be backed up, and
-  // removals must still be applied to a full backup.
+  // If the primary or the backup is full or read-only, continue without raising the generation counter. Such a primary
+  // must still be backed up, and removals must still be applied to a full backup.
   const bool is_unwritable =
       !stored && (stored.error().code == ErrorCode::full || stored.error().code == ErrorCode::read_only);
   if (!stored && !is_unwritable) return stored;

@@ -21,16 +21,19 @@
 
 namespace ragfs {
 
-// What a round is allowed to do. Background rounds have the lowest level, and an operator's commands have the higher
-// ones. No level may change a backup that was promoted to a primary. For "hold" and "lost", see reconciler.h.
+// What a round (one pass of the mirror) is allowed to do. Background rounds have the lowest level, and an operator's
+// commands have the higher ones. No level may change a backup that was promoted to a primary. Below, a file is "lost"
+// if it has vanished from the primary without a removal through RAGFS. After a large loss, the backup keeps the copies
+// of such files until an operator decides, which is called a "hold".
 enum class Authority : uint8_t {
-  copying,    // may change the backup of the current primary, or a backup that is used for the first time
-  repairing,  // may also end a hold, if no file is lost any more
-  // May also make this mount the backup's new primary. Pairs with a backup, even an unpaired one, only if the mount has
-  // every file that the backup has a copy of.
+  copying,  // may change a backup that belongs to this primary, or that is used for the first time
+  // May also end a hold (the keeping of copies after a large loss), if the primary has all the lost files again.
+  repairing,
+  // May also make this mount the backup's new primary, but only if the mount has every file that the backup has a copy
+  // of. That condition applies even to a backup that has no primary yet.
   taking_over,
-  // May also pair any primary with the backup, even if the backup's storage was replaced. Removes the copies of lost
-  // files, and overwrites files that the mirror did not write.
+  // May also make any mount the backup's primary, even if the backup's storage was replaced. Also removes the copies of
+  // files that the primary has lost, and overwrites files in the backup that the mirror did not write.
   forcing,
 };
 
@@ -47,13 +50,14 @@ class BackupLease {
   // Borrows `trees`. Sends no request.
   explicit BackupLease(const TreePair& trees) : trees_(trees) {}
 
-  // All methods fail with invalid_operation if the backup refuses this primary, and with the errors of both stores.
+  // All methods fail with invalid_operation if the backup refuses this primary. They also pass on the errors of the
+  // primary's and the backup's storage.
 
-  // Checks that the backup accepts this primary, or is not paired with any primary yet. Writes to neither store.
+  // Checks that the backup accepts this mount as its primary, or has no primary yet. Writes nothing.
   Result<void> check();
-  // If the backup has data but no ownership record, prevents this primary from pairing with it until an operator takes
-  // it over. The reason is that OpenViking's own module ("upstream") may still be using such a backup. Writes only to
-  // the primary.
+  // If the backup has data but no ownership record, prevents this primary from using the backup until an operator runs
+  // `take-over`. The reason is that OpenViking's own module may still be using such a backup. Writes only to the
+  // primary.
   Result<void> forbid_claim();
   // Like check(), but also makes this mount the backup's current primary if necessary and `authority` allows it.
   Result<void> acquire(Authority authority);
@@ -63,33 +67,37 @@ class BackupLease {
   // Call this directly before each change to the backup. It usually returns at once. Shortly before the lease expires,
   // one caller repeats the check. The other callers wait for that check only if the lease has already expired.
   Result<void> renew();
-  // Call this before each batch of changes. Only the first call raises the generation.
+  // Raises the generation, a counter that both the primary and the backup store so that a rollback of the primary can
+  // be detected. Call this before each batch of changes. Only the first call has an effect.
   Result<void> raise_generation();
-  // Applies `edit` to the stored record by compare-and-swap.
+  // Applies `edit` to the backup's stored ownership record, by compare-and-swap.
   Result<void> update(const RecordEdit& edit);
 
-  // The backup's ownership record, as the last call of a method other than renew() has read or written it. The record
-  // is empty if the backup has none.
+  // Returns the backup's ownership record as this object has last read or written it; the reads of renew() do not
+  // update it. The record is empty if the backup has none.
   const OwnershipRecord& record() const { return record_; }
 
  private:
   enum class State : uint8_t { not_acquired, acquired, generation_raised };  // never goes back to an earlier value
   enum class Standing : uint8_t {
     current,
-    unpaired,       // a new backup, or a backup that only OpenViking's own module has written
-    other_storage,  // the primary knows a backup of this name, but the storage has no record
-    other_primary,  // the record names another primary
-    rolled_back,    // the primary has a lower generation than the backup
+    unpaired,  // a new backup, or a backup that only OpenViking's own module has written
+    // The primary has used a backup of this name before, but the backup's storage has no ownership record.
+    other_storage,
+    other_primary,  // the backup's ownership record names another primary
+    // The primary is an older state, such as a restored snapshot: its generation counter is lower than the backup's.
+    rolled_back,
     promoted,
   };
 
   static std::unexpected<Error> refuse(Standing standing);
   Result<Standing> standing_of(const OwnershipRecord& record) const;
-  // Reads the record into `record`, and extends the lease if the result is `current`.
+  // Reads the backup's ownership record into `record`, and returns how the backup relates to this primary. Extends the
+  // lease if this mount is the backup's current primary.
   Result<Standing> read_standing(OwnershipRecord& record);
   Result<void> check_again();
-  // Returns true if `header` needs no new check: the lease has not expired, and `header` is not promoted, has the IDs
-  // of `record_`, and has no higher generation.
+  // Returns true if the last check of the backup also holds for `header`. That requires that the lease has not expired,
+  // that `header` does not show a promotion, and that it has the same IDs as `record_` and no higher generation.
   bool has_checked(const BackupHeader& header) const;
   Result<bool> may_pair(Standing standing, Authority authority) const;
   Result<void> pair();

@@ -19,10 +19,11 @@ struct BackupStatus {
   std::string mount;
   std::string name;
   std::string type;
-  std::string detail;            // the directory, bucket or database
-  uint64_t pending = 0;          // changed files and subtrees that are not copied yet; 0 if the backup is up to date
-  double lag_seconds = 0;        // age of the oldest pending change
-  int64_t compared_at_secs = 0;  // start of the last complete comparison, since 1970-01-01 UTC; 0 = none yet
+  std::string detail;      // the location of the backup: its directory, bucket or database
+  uint64_t pending = 0;    // changed files and subtrees that are not copied yet; 0 if the backup is up to date
+  double lag_seconds = 0;  // age of the oldest pending change
+  // When the last successful full comparison of primary and backup began, since 1970-01-01 UTC; 0 = none yet.
+  int64_t compared_at_secs = 0;
   uint64_t copied_files = 0;
   uint64_t removed_files = 0;
   uint64_t errors = 0;
@@ -39,9 +40,9 @@ std::string describe_hold(uint64_t held_files);
 
 enum class BackupProblem : uint8_t {
   missing,    // only the primary has the file or directory
-  different,  // the contents differ, or the kind of entry does (file or directory)
-  surplus,    // only the backup has it, and the mirror owns it
-  mode,       // a restore would give it other permissions than it has in the primary
+  different,  // the contents differ, or one side has a file and the other a directory
+  surplus,    // only the backup has the path, and it is not another program's data
+  mode,       // a restore would give the path other permissions than it has in the primary
 };
 
 // The callbacks run on the caller's thread, and may be empty.

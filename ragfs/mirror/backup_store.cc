@@ -14,7 +14,7 @@
 namespace ragfs {
 namespace {
 
-// Sends the mutations to one file system, and all other calls to another one over the same storage.
+// Sends the mutations to `writer`, and all other calls to `reader`. Both file systems access the same storage.
 class SplitFileSystem final : public ForwardingFileSystem<SplitFileSystem> {
  public:
   SplitFileSystem(std::shared_ptr<FileSystem> reader, std::shared_ptr<FileSystem> writer)
@@ -77,14 +77,14 @@ Result<BackupStore::Opened> BackupStore::open(const Context& ctx, OnOutage on_ou
   }
   if (!guard || !is_encrypted) return Opened{{raw, raw}, guard.has_value()};
   Result<std::shared_ptr<FileSystem>> plain = with_encryption(raw, raw, options_.keys, options_.mount);
-  // Here, `config` means that the backup was encrypted with another key.
+  // The error `config` from with_encryption() means that the backup was encrypted with another key.
   if (!plain && plain.error().code == ErrorCode::config) plain.error().code = ErrorCode::invalid_data;
   RAGFS_RETURN_IF_ERROR(plain);
   return Opened{{.raw = raw, .plain = *plain, .is_encrypted = true}, /*has_guard=*/true};
 }
 
-// Writes the guard file directly, because EncryptedFileSystem would refuse to create it if the storage already has
-// unencrypted files of another program.
+// Writes backend_meta.json, the file that shows whether the backup is encrypted. It bypasses EncryptedFileSystem, which
+// would refuse to create that file if the backup already holds unencrypted files of another program.
 Result<void> BackupStore::create_guard(const Context& ctx, FileSystem& raw) const {
   std::string content;
   if (options_.keys != nullptr) {

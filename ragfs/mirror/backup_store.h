@@ -35,12 +35,12 @@ class BackupStore {
     std::string detail = {};
     std::function<Result<std::shared_ptr<Backend>>(OnOutage)> open_backend;
     bool can_wait_for_outages = false;  // if not, open_backend() is only called with OnOutage::fail
-    // If the storage does not exist yet, so that open_backend() would create it, this returns an empty backend to read
-    // instead. Otherwise it returns nullptr.
+    // Returns an empty backend to read from if the backup's storage does not exist yet, and nullptr otherwise. This
+    // lets a reader avoid open_backend(), which would create the storage.
     std::function<std::shared_ptr<Backend>()> open_placeholder;
     std::shared_ptr<const KeyRing> keys = {};  // nullptr = store plaintext
     bool has_empty_directories = true;
-    bool is_persistent = true;  // false for a backup in memory, of which each process has its own
+    bool is_persistent = true;  // false for a backup in memory, which is private to one process
     int64_t trash_days = 0;
     // The root directory or SQLite file of the backup and of the primary. Each is "" for other kinds of storage.
     std::string host_path = {};
@@ -48,7 +48,8 @@ class BackupStore {
   };
   struct Opened {
     StoredTree tree;
-    // Whether the backup has its guard file (see create_guard()). If not, `tree` neither encrypts nor decrypts.
+    // Whether the backup has backend_meta.json, the file that shows whether it is encrypted. If that file is missing,
+    // `tree` neither encrypts nor decrypts.
     bool has_guard = false;
   };
 
@@ -58,7 +59,7 @@ class BackupStore {
   DigestCache& digests() { return digests_; }
 
   // Opens the backup without writing to it.
-  // Errors: invalid_data if the guard file shows another encryption than Options::keys; those of the storage.
+  // Errors: invalid_data if the backup's encryption does not match Options::keys; those of the storage.
   Result<Opened> open(const Context& ctx, OnOutage on_outage);
 
   // Creates the backup's SQLite file if it is missing. Until then, open() returns an empty tree.

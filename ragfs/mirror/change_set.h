@@ -18,16 +18,16 @@ namespace ragfs {
 
 enum class ChangeScope : uint8_t {
   path = 0,     // a file, or a directory without its entries
-  subtree = 1,  // also everything below it
+  subtree = 1,  // the path and everything below it
 };
 
 // Why a path has changed. The cause decides whether the old copy is kept in the trash when the mirror overwrites it. If
 // a path has several changes, the cause that comes last in this enum applies.
 enum class ChangeCause : uint8_t {
-  appended,  // the old copy is kept unless it is a prefix of the new contents
-  unknown,   // the old copy is kept
-  written,   // the old copy is not kept, because a write through RAGFS has replaced the contents
-  removed,   // the old copy is kept, so that a removed file stays restorable even if its name is used again
+  appended,  // the old copy goes to the trash, unless it is a prefix of the new contents
+  unknown,   // the old copy goes to the trash when it is overwritten
+  written,   // the old copy does not go to the trash, because a write through RAGFS has replaced the contents
+  removed,   // the old copy goes to the trash, so that a removed file stays restorable even if its name is reused
 };
 
 struct Change {
@@ -58,7 +58,7 @@ class ChangeSet {
   }
   void merge(const ChangeSet& other) { merge(other, other.oldest_ns_); }
 
-  // Whether a change concerns `root` or a path below it.
+  // Whether the set has a changed path that equals `root` or is below it, or a changed subtree that contains `root`.
   bool overlaps(PathView root) const {
     if (root.is_root()) return !empty();
     if (paths_.contains(root.text())) return true;
@@ -71,7 +71,7 @@ class ChangeSet {
     return false;
   }
 
-  // Removes the changes that overlap no change of `other` from this set, and returns them.
+  // Moves the changes out of this set whose paths overlap no path of `other`, and returns them as a new set.
   ChangeSet extract_unrelated(const ChangeSet& other) {
     if (other.empty()) return std::exchange(*this, {});
     ChangeSet unrelated;

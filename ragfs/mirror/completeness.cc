@@ -13,7 +13,8 @@ Path incomplete_mark_path() { return *Path::join(PathView::from_normal(kMirrorSt
 Result<void> remove_incomplete_mark(Round& round) {
   FileSystem& raw = *round.trees.copies.raw;
   RAGFS_ASSIGN_OR_RETURN(const bool is_marked, is_marked_incomplete(round.trees.ctx, raw));
-  // Keep the marker during a hold, because the primary may have lost files that had never been copied.
+  // Keep the "incomplete" marker while the backup is on hold after a large loss in the primary. The lost files may
+  // include some that had never been copied.
   if (!is_marked || round.record().is_held()) return {};
   RAGFS_RETURN_IF_ERROR(round.lease.renew());
   const Result<void> removed = raw.remove(round.trees.ctx, incomplete_mark_path());

@@ -14,12 +14,12 @@ struct Round;
 Result<bool> is_marked_incomplete(const Context& ctx, FileSystem& raw);
 Result<void> mark_incomplete(const Context& ctx, FileSystem& raw);
 
-// Call this after a full comparison. It creates the marker if a path has failed and has no copy at all. It removes the
-// marker if no path has failed, except during a hold (see reconciler.h).
+// Call this after a full comparison. It marks the backup as incomplete if a path could not be copied and has no earlier
+// copy. It removes the marker if no path has failed, unless the backup is on hold after a large loss of files.
 Result<void> update_incomplete_mark(Round& round);
 
-// Removes the marker if the backup has an equal copy of every path of the primary, except during a hold. Copies
-// nothing, and stops at the first path that has no such copy.
+// Removes the "incomplete" marker if the backup has an equal copy of every path of the primary, and is not on hold
+// after a large loss of files. Copies nothing, and stops at the first path that has no equal copy.
 Result<void> unmark_if_complete(Round& round);
 
 }  // namespace ragfs

@@ -50,7 +50,8 @@ bool is_same_state(const FileInfo& a, const std::optional<FileInfo>& b) {
 }
 
 // Whether a task may have failed because of a concurrent change, so that it should be repeated. Another process may
-// have changed the parent directory, or the path may have been created after Ownership::claim() had looked for it.
+// have changed the parent directory. Or the path may be so new that Ownership::claim() did not find it in the primary,
+// and therefore did not record it as a path that the mirror may write.
 bool has_raced(const CopyTask& task) {
   if (task.outcome) return false;
   const ErrorCode code = task.outcome.error().code;
@@ -96,14 +97,15 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
     copy_ancestors(tasks);
     repeat_raced(tasks);
   }
-  // Go in reverse order, because check_new_name() can remove a directory only after its entries.
+  // Visit children before their parents, because check_new_name() may remove a directory, which must be empty by then.
   for (CopyTask& task : std::views::reverse(tasks)) {
     check_new_name(task);
     if (!task.repeat) continue;
-    // Queue the path again, because its original changed during the copy. Round::repeat() also keeps the path's removal
-    // records for the next round, whereas enqueue() does not. Keep them only if the backup has a directory at the path,
-    // because they may explain copies below it. A file has existed after the recorded removals, so keeping their
-    // records would make a loss of that file look like a deliberate removal.
+    // Queue the path again, because the primary's file changed during the copy. Round::repeat() also keeps the records
+    // of earlier removals of this path, whereas enqueue() lets them be deleted. A directory in the backup needs those
+    // records, because they may justify removing the copies below it. For a file, they are outdated, because the file
+    // has existed after those removals. Keeping them would make a later loss of the file look like a deliberate
+    // removal.
     if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
       round_.repeat(task.path, *task.repeat);
     } else {
@@ -113,17 +115,19 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   return round_.end_batch();
 }
 
-// Copies the owned ancestors of the tasks' paths that are not directories in the backup yet, from the top down. This is
-// a separate step for three reasons. A directory must have its mode before its files arrive. A file that has the
-// directory's name must be removed first, even in S3, which would accept keys below the file. And the directory's name
-// must pass check_new_name(), which would be skipped if a task created its parents implicitly.
+// Copies the parent directories that the tasks need and that the backup lacks, from the top down. Only paths that the
+// mirror owns are considered. This is a separate step for three reasons. A directory must have its permission bits
+// before its files arrive. A file that has the directory's name must be removed first, even in S3, which would accept
+// keys below the file. And the directory's name must pass check_new_name(), which would be skipped if a task created
+// its parents implicitly.
 void Copier::copy_ancestors(std::span<const CopyTask> tasks) {
   std::set<PathView> owned;
   for (const CopyTask& task : tasks) {
     if (task.is_new) continue;
     for (PathView dir = task.path.view().parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
   }
-  // Skip the ancestors that are aliases. The tasks for the paths below them detect and report the alias themselves.
+  // Skip an ancestor if the backup's disk confuses its name with another spelling, such as "notes" with "Notes". The
+  // tasks for the paths below it detect and report that conflict themselves.
   std::erase_if(owned,
                 [&](PathView dir) { return trees_.target_names.find_alias(dir).value_or(std::nullopt).has_value(); });
   FileSystem& backup = trees_.target.fs();
@@ -176,8 +180,8 @@ void Copier::check_new_name(CopyTask& task) const {
   }
   if (task.outcome != CopyOutcome::file && task.outcome != CopyOutcome::directory) return;
   if (!trees_.target_names.find_alias(task.path).value_or(std::nullopt)) return;
-  // Leave the entry alone if the original is gone. It may have been renamed to another spelling, and the entry may be
-  // the correct copy that another round has made under that spelling.
+  // Leave the backup's entry alone if the primary no longer has the path. The file may have been renamed to another
+  // spelling, and the entry may be the correct copy that a concurrent pass of a mirror has made under that spelling.
   if (!trees_.find_original(task.path).value_or(std::nullopt)) return;
   // The disk has stored the entry under another name. Remove it, because it would look like the copy of that name.
   if (round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, task.path);
@@ -199,8 +203,8 @@ bool Copier::try_run(CopyTask& task, uint64_t max_bytes) const try {
   return true;
 }
 
-// Looks up the original. In an object store, it reads a file that is probably small at once, because the response also
-// contains the version and so saves the stat() request.
+// Looks up the task's path in the primary. In an object store, a file that is probably small is read at once, because
+// the response also contains the version and so saves the stat() request.
 Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
   const Context& ctx = trees_.ctx;
   if (ctx.should_stop()) return fail_at(ErrorCode::timeout, task.path);
@@ -222,8 +226,8 @@ Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
     if (is_down) return std::unexpected(head.error());
   }
   RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, trees_.find_original(task.path));
-  // find_original() treats a path that the primary rejects as absent. If the comparison has listed the file, call
-  // find() to get that error, so that the file is reported instead of silently skipped.
+  // find_original() treats a path that the primary rejects as absent. If the primary's listing did contain the file,
+  // call find() to get the rejection as an error, so that the file is reported instead of silently skipped.
   if (!info && task.listed) RAGFS_RETURN_IF_ERROR(trees_.find(trees_.source, task.path));
   return Original{std::move(info)};
 }
@@ -270,7 +274,8 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const Original& opened) const 
   if (!record.owns(task.path)) return not_owned(record.boundary(task.path));
   if (task.copy && task.copy->kind == FileKind::other) return not_owned(task.path);
 
-  // The parent is a directory that we share with another program. Create it again in case that program has removed it.
+  // The backup shares this path's parent directory with another program. Create that directory again, in case the other
+  // program has removed it.
   if (!task.copy && task.path.view().depth() > 1 && record.boundary(task.path) == task.path.view()) {
     RAGFS_RETURN_IF_ERROR(round_.lease.renew());
     RAGFS_RETURN_IF_ERROR(trees_.target.fs().ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
@@ -307,8 +312,8 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
     const CreationHints hints{.is_absent = task.is_new, .has_parent = task.is_new};
     Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode, hints);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
-    // If the disk may have aliases, report already_exists: another task may have created the directory under a
-    // different spelling, which the disk cannot tell from ours.
+    // If the disk may confuse two spellings of a name, report already_exists. Another task may have created the
+    // directory under a different spelling.
     if (!created && trees_.target_names.may_have_aliases()) return created;
   }
   return store_attributes(task.path, original, /*is_plaintext=*/false);
@@ -338,8 +343,8 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
     RAGFS_RETURN_IF_ERROR(write(task, content));
     return store_attributes(task.path, original, is_plaintext);
   }
-  // An operator's repair reads the copy instead of trusting its stored digest, so that it also finds damage that has
-  // left the copy's version unchanged.
+  // A repair that an operator has started reads the copy instead of trusting its stored content hash. It thus also
+  // finds damage that has left the copy's version unchanged.
   const Result<bool> is_equal = round_.authority >= Authority::repairing
                                     ? have_same_bytes(trees_.target.open(ctx, task.path), content)
                                     : trees_.target.has_content(ctx, task.path, *task.copy, content);
@@ -353,8 +358,9 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
 Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const {
   if (!task.copy) return true;
   if (task.change.cause == ChangeCause::written) {
-    // During a hold, keep a copy that is older than the hold. After a loss, an application may create its files again,
-    // and these writes must not destroy the only copies of the lost contents.
+    // If the backup is on hold after a large loss of files, save a copy from before the hold in the trash. An
+    // application may create its lost files again, and these writes must not destroy the only copies of the lost
+    // contents.
     return task.copy->mtime_ns >= round_.record().header.held_at_ns;
   }
   if (task.change.cause != ChangeCause::appended || content.size <= task.copy->size) return false;
@@ -370,7 +376,8 @@ Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSou
 
 Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
   if (round_.attributes.get(task.path).is_plaintext) return {};
-  // The attribute table has no entry for a copy from before the takeover, so judge by the new contents instead.
+  // Another program wrote this copy before the mirror took over the backup, so the attribute table does not say whether
+  // the primary's file was encrypted. Accept the new contents if they are plain text.
   if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
     if (is_plain_text(bytes.view())) return {};
@@ -397,8 +404,8 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
   };
   // We have just looked up the path, so tell an object store to skip its own checks of the path and its parent.
   const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value() || task.is_new};
-  // Create a new copy exclusively. Another task may be creating a name that the disk cannot tell from this one, and
-  // another process may have copied the file since our lookup.
+  // Create a new copy with create_new, which fails if the name exists. Another task may be creating a name that the
+  // disk cannot tell from this one, and another process may have copied the file since our lookup.
   const WriteFlag flag = task.copy ? WriteFlag::create : WriteFlag::create_new;
   RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints, flag));
   ++trees_.counters.copied;

@@ -23,31 +23,36 @@ enum class CopyOutcome : uint8_t {
   absent,     // the primary has nothing to copy at the path; symlinks and special files count as absent
   vanished,   // the original was removed while it was copied
   blocked,    // the primary has a file, and the backup a directory
-  // The path or one of its ancestors is an alias in the backup (see name_checker.h): the name reaches an entry with
-  // another spelling. That entry may have no original any more, in which case Pruner can free the name.
+  // The backup's disk confuses the name of the path, or of an ancestor, with an existing entry of another spelling (see
+  // name_checker.h). If the primary no longer has that entry, Pruner can remove it and so free the name.
   name_taken,
 };
 
 struct CopyTask {
   Path path;
   Change change = {};
-  bool has_two_kinds = false;  // an S3 backup has both a file and a directory there
-  // The next two fields come from the listings of a comparison, and may be outdated.
-  std::optional<FileInfo> listed = {};  // the original, as the comparison has listed it
-  // The backup is an object store, has no copy of the path, and has no file in the place of an ancestor.
+  bool has_two_kinds = false;  // an S3 backup has both a file and a directory at `path`
+  // `listed` and `is_new` come from the listings with which both trees were compared, so they may be outdated.
+  std::optional<FileInfo> listed = {};  // the primary's file or directory, as its listing showed it
+  // True if the backup is an object store, and has neither a copy of `path` nor a file where a parent directory
+  // belongs.
   bool is_new = false;
 
   // Set by Copier:
   Result<CopyOutcome> outcome = CopyOutcome::absent;
-  std::optional<FileInfo> copy = {};  // the copy that the task found; for `vanished`, the copy after the write
+  // The backup's entry at `path` before the task wrote. For the outcome `vanished`, it is the entry after the write.
+  std::optional<FileInfo> copy = {};
   std::optional<Change> repeat = {};
-  Path alias = {};  // for `name_taken`: the prefix of `path` that is an alias
-  // Set for `vanished` if the backup already had a copy before the task wrote. The value is the trash folder of the
-  // task's batch, whose name gives the time at which the batch began. See Pruner::find_late_overwrites().
+  // For the outcome `name_taken`: the prefix of `path` that the backup's disk confuses with another spelling.
+  Path alias = {};
+  // Set if the task has overwritten an existing copy, and the primary's file was removed meanwhile. The value tells
+  // when the task saw that copy: it is the trash folder of the task's batch, which is named after the batch's start
+  // time. Pruner::find_late_overwrites() uses it.
   std::optional<Path> found_copy_at = {};
 };
 
-// Return the errors for the outcomes `blocked` and `name_taken`, if the entry that is in the way cannot be removed.
+// These build the errors for a path that cannot be copied because an entry of the backup is in the way and cannot be
+// removed (the outcomes `blocked` and `name_taken`).
 std::unexpected<Error> fail_blocked(PathView path);
 std::unexpected<Error> fail_name_taken(PathView alias);
 
@@ -57,7 +62,7 @@ class Copier {
   explicit Copier(Round& round) : round_(round), trees_(round.trees) {}
 
   // Copies the path of each task, and sets the task's outcome. No two tasks may have the same path.
-  // Errors: those of BackupLease, which concern all tasks.
+  // Errors: those of BackupLease, because they affect all tasks. The error of a single task is stored in its outcome.
   Result<void> copy(std::span<CopyTask> tasks);
 
  private:
@@ -67,7 +72,7 @@ class Copier {
   };
 
   void copy_ancestors(std::span<const CopyTask> tasks);
-  // Runs the tasks concurrently, but only a few of those with large files at once.
+  // Runs the tasks concurrently, but limits the number of large files that are copied at the same time.
   void run_all(const std::vector<CopyTask*>& tasks) const;
   void repeat_raced(std::span<CopyTask> tasks) const;
   // Sets an error if the backup has refused or altered the name of a new copy.
@@ -79,7 +84,8 @@ class Copier {
   Result<Original> open_original(const CopyTask& task) const;
   Result<CopyOutcome> copy_and_recheck(CopyTask& task, const Original& before) const;
   Result<CopyOutcome> store(CopyTask& task, const Original& opened) const;
-  // Errors: already_exists if the entry that `alias` reaches is the copy of another original.
+  // The backup's disk confuses `alias` with an entry of another spelling. Fails with already_exists if that entry is
+  // the copy of another path that the primary still has.
   Result<void> check_no_collision(PathView alias) const;
   Result<void> store_directory(const CopyTask& task, const FileInfo& original) const;
   Result<void> store_file(const CopyTask& task, const Original& opened) const;
@@ -89,7 +95,7 @@ class Copier {
   Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
   Result<void> write(const CopyTask& task, const DataSource& content) const;
   Result<void> store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const;
-  // Applies the original's mode to the copy as far as possible, and returns the copy's resulting kind and mode.
+  // Gives the copy the permission bits of the primary's file as far as possible, and returns the copy's new attributes.
   Result<FileInfo> apply_mode(PathView path, const FileInfo& original) const;
 
   Round& round_;

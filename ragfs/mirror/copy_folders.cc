@@ -14,8 +14,8 @@
 namespace ragfs {
 namespace {
 
-// A mirror's batch adds entries to its trash folder until the batch ends, but the backup does not show whether it has
-// ended. We assume that only the newest folders, up to this number, can still get entries.
+// A mirror keeps adding entries to a trash folder until its batch of changes ends, and a restore cannot see whether
+// that batch has ended. We assume that only the newest folders, up to this number, can still get entries.
 constexpr size_t kMaxGrowingFolders = 64;
 
 std::string digits_of(std::string text) {
@@ -65,7 +65,8 @@ Result<void> CopyFolders::remember_entries(std::span<const CopyFolder> folders) 
   });
   for (size_t i = 0; i < folders.size(); ++i) {
     if (!entries[i] && entries[i].error().sys_errno == EACCES) {
-      // Ignore another user's folder here. If the options select it, the restore reports the error when it reads it.
+      // Ignore a trash folder that we may not read because it belongs to another user. If the restore needs that
+      // folder, it reports the error later, when it reads the folder.
       complete_folders_.insert(folders[i].root);
       continue;
     }
@@ -99,8 +100,9 @@ std::vector<CopyFolder> CopyFolders::current() const {
 }
 
 Result<std::vector<CopyFolder>> CopyFolders::list_trash_again() {
-  // Read the attribute table before listing the trash. If the table shows no pending retry, then the earlier retries
-  // have finished moving their copies between trash folders, and the listing cannot miss those copies.
+  // Read the attribute table before listing the trash. When a mirror retries a failed removal or overwrite, it moves
+  // the copy from one trash folder to another. If the table shows no pending retry, all such moves have finished, so
+  // the listing cannot miss a copy.
   AttributeTable& attributes = stores_.back().attributes;
   RAGFS_RETURN_IF_ERROR(attributes.load());
   if (attributes.has_retry_folders()) has_retries_ = true;
@@ -128,8 +130,9 @@ bool CopyFolders::is_unrelated(const CopyFolder& folder, PathView path) const {
   return !folder.store->record.is_restorable(path) && !folder.store->latest_record.is_restorable(path);
 }
 
-// Reads the ownership record again if a listed entry seems to be unrelated, because a running mirror may have just
-// created it. A mirror claims a name before it writes there, so a record that is read after the listing has the name.
+// Reads the ownership record again if it does not show a listed entry as the mirror's, because a running mirror may
+// have just created that entry. A mirror adds a name to the record before it writes there, so a record that is read
+// after the listing has the name.
 Result<void> CopyFolders::on_listing(const CopyFolder& folder, PathView dir, const std::vector<FileInfo>& entries) {
   const auto seems_unrelated = [&](const FileInfo& entry) {
     const Result<Path> path = Path::join(dir, entry.name);

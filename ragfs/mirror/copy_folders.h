@@ -19,8 +19,8 @@
 
 namespace ragfs {
 
-// One storage that may hold copies, with its attribute table and ownership record. It is the backup or the primary,
-// which has a trash of its own if it was once a backup.
+// One storage from which a restore may take copies, with its attribute table and ownership record. This is either the
+// backup or the primary. The primary can hold copies because it still has a trash if it was once a backup.
 struct CopyStore {
   CopyStore(const Context& ctx, const StoredTree& stored)
       : tree(stored), attributes(ctx, *stored.raw), names(ctx, *stored.raw) {}
@@ -28,8 +28,9 @@ struct CopyStore {
   const StoredTree& tree;
   AttributeTable attributes;
   mutable NameChecker names;
-  OwnershipRecord record;         // as read at the start of the restore
-  OwnershipRecord latest_record;  // as read last; a mirror may have claimed or released names since the start
+  OwnershipRecord record;  // as read at the start of the restore
+  // The ownership record as it was read most recently. A mirror may have changed it since the restore began.
+  OwnershipRecord latest_record;
 };
 
 // One tree of copies: the backup's root, or a folder of the trash.
@@ -48,23 +49,24 @@ class CopyFolders {
               Concurrency concurrency)
       : ctx_(ctx), trees_(trees), root_(root), options_(options), concurrency_(concurrency) {}
 
-  // Reads the records, and lists the trash. Call this first.
+  // Reads the ownership records and attribute tables, and lists the trash. Call this before the other methods.
   Result<void> open();
 
   // Returns the backup's root, which holds the current copies. The result is empty if there is no backup.
   std::vector<CopyFolder> current() const;
-  // The folders of the trash that the options selected at the start, oldest first.
+  // The trash folders that existed when the restore began and that its options select, oldest first.
   const std::vector<CopyFolder>& initial_trash() const { return initial_trash_; }
   // Lists the trash again, and returns the folders that may hold entries to restore, newest first. These are the
-  // selected folders, and those in which entries may have arrived. Call this after the walk of current().
+  // folders that the options select, and those into which a mirror may have moved copies during the restore. Call this
+  // after the backup's root has been traversed.
   Result<std::vector<CopyFolder>> list_trash_again();
 
   // Whether a mirror has moved the copy of `path` into the trash folder `folder` since the restore began.
   bool has_arrived(const CopyFolder& folder, PathView path) const;
-  // False for trash that is older than RestoreOptions::trash_since.
+  // Whether the restore's options include `folder`. They exclude trash folders older than RestoreOptions::trash_since.
   bool is_selected(const CopyFolder& folder) const;
-  // Whether the attribute table has shown a failed removal or overwrite. If its retry succeeds, the mirror moves the
-  // copy from one trash folder to another.
+  // Whether the attribute table has shown that a mirror failed to remove or overwrite a copy. If the mirror's retry
+  // succeeds, it moves the saved copy from one trash folder to another, where the restore must look for it.
   bool has_retries() const { return has_retries_; }
   // Whether an entry that vanishes from `folder` may have been moved to a folder that list_trash_again() returns.
   bool may_move(const CopyFolder& folder) const { return options_.uses_trash && (!folder.is_trash() || has_retries_); }
@@ -74,9 +76,10 @@ class CopyFolders {
   // Call this for each listing of `folder`, before is_unrelated() is asked about its entries.
   Result<void> on_listing(const CopyFolder& folder, PathView dir, const std::vector<FileInfo>& entries);
 
-  // Looks up the copy of `path` in `folder`. Fails with not_found also for an alias or a reserved path.
+  // Looks up the copy of `path` in `folder`. Also fails with not_found if `path` is reserved for RAGFS's own use, or if
+  // the disk finds only an entry with another spelling.
   Result<FileInfo> stat(const CopyFolder& folder, PathView path) const;
-  // Returns the mode that the original of `copy` had.
+  // Returns the permission bits that the primary's file had when `copy` was made.
   uint32_t mode_of(const CopyFolder& folder, PathView path, const FileInfo& copy) const;
 
  private:
@@ -84,9 +87,9 @@ class CopyFolders {
   // Returns all trash folders of the primary and the backup, oldest first.
   Result<std::vector<CopyFolder>> list_trash() const;
   Result<void> remember_entries(std::span<const CopyFolder> folders);
-  // Returns the hashes of the stored paths at and below `root_`.
+  // Lists the part of `folder` that is being restored (`root_` and below), and returns the hash of each stored path.
   Result<std::vector<uint64_t>> list_entries(const CopyFolder& folder) const;
-  // Whether `path` has a current copy that differs from its `copy` in `folder`.
+  // Whether the backup's current copy of `path` differs from `copy`, which is in the trash folder `folder`.
   bool has_other_version(const CopyFolder& folder, PathView path, const FileInfo& copy) const;
 
   const Context& ctx_;
@@ -96,9 +99,10 @@ class CopyFolders {
   const Concurrency concurrency_;
   std::deque<CopyStore> stores_;  // the primary, and then the backup
   std::vector<CopyFolder> initial_trash_;
-  // The trash folders that are assumed to get no more entries, because their batches had ended at the start.
+  // The trash folders that are assumed to get no more entries, because the mirror had finished them before the restore.
   std::set<Path> complete_folders_;
-  // The entries that the other trash folders had at the start, as hashes of their stored paths.
+  // The entries that the trash folders outside `complete_folders_` had when the restore began, as hashes of their
+  // paths.
   std::unordered_set<uint64_t> initial_entries_;
   bool has_retries_ = false;
 };

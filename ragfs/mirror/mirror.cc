@@ -16,17 +16,19 @@
 namespace ragfs {
 namespace {
 
-// A change waits this long before it is copied. Several changes then share the requests that every round needs, and
-// most writers do not have to wake a thread.
+// A change waits this long before it is copied. Several changes are then copied in one pass and share its fixed
+// requests, and most writers do not have to wake a thread.
 constexpr int64_t kGatherMs = 200;
-constexpr int64_t kLongRoundMs = 1'000;  // once a round has run this long, the auxiliary task starts
+// Once a pass of the copying task has run this long, a second ("auxiliary") task starts to copy the newer changes.
+constexpr int64_t kLongRoundMs = 1'000;
 constexpr int64_t kOperatorPollMs = 2'000;
 constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
-// A short command waits this long without progress, because listing a large directory reports none.
+// When a CLI command exits, it waits for its copies until they have made no progress for this long. The limit is high
+// because no progress is reported while a large directory is listed.
 constexpr int64_t kCommandStallMs = 60'000;
-// Limits the rounds for which a short command extends its wait, because a file that another process keeps writing would
-// be queued again forever.
+// When a CLI command exits, it extends its wait for at most this many passes of the copying task. Without the limit, a
+// file that another process keeps writing would be queued again forever.
 constexpr uint64_t kMaxCommandRounds = 8;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
@@ -35,7 +37,8 @@ constexpr int kMaxRepairPasses = 5;
 
 }  // namespace
 
-// The pause grows with the tree, so that the LIST requests for two S3 buckets cost less than $5 a month.
+// The pause between full comparisons grows with the size of the tree, so that the LIST requests for two S3 buckets cost
+// less than $5 a month.
 int64_t comparison_pause_ms(uint64_t paths) {
   constexpr int64_t kPausePerPathMs = 10;
   constexpr int64_t kMinPauseMs = 300'000;
@@ -137,8 +140,9 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
   RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;
-  // Acquire the lease before creating the guard file. If the backup's disk is not mounted, the lease is refused, and
-  // nothing is written into the empty mount point.
+  // The backup has no backend_meta.json yet, so it is new. Acquire the lease before writing the backup's first files.
+  // If the backup's disk is merely not mounted, the lease is refused, and nothing is written into the empty mount
+  // point.
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
   RAGFS_RETURN_IF_ERROR(BackupLease(trees).acquire(authority));
   RAGFS_RETURN_IF_ERROR(mark_incomplete(ctx, *opened.tree.raw));
@@ -185,7 +189,8 @@ void Mirror::record_hold(const OwnershipRecord& record) {
   }
   if (held_files == 0) return log(LogLevel::info, "backup_released", "an operator has ended the hold");
   log(LogLevel::warn, "backup_held", describe_hold(held_files));
-  // Make the comparing task poll the backup, so that this process notices when an operator ends the hold.
+  // Make the comparing task poll the backup. This process then notices when an operator ends the hold, the state in
+  // which the backup keeps the copies of a large loss of files.
   (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));
 }
 
@@ -200,15 +205,15 @@ Result<void> Mirror::compare_trees(Round& round, Reading reading) {
 }
 
 // A repair may need several passes, because a removal can cause new differences in an object store: a directory
-// disappears with its last object, and removing an object can reveal a directory of the same name. The repair does that
-// work itself instead of queueing it for the copying task. That task has only Authority::copying, and would treat the
-// copies that the repair has not removed yet as a loss.
+// disappears with its last object, and removing an object can reveal a directory of the same name. The repair handles
+// these differences itself instead of queueing them for the background copying task. That task lacks an operator's
+// authority, and would treat the copies that the repair has not removed yet as a loss of files in the primary.
 Result<void> Mirror::compare_until_settled(const Round& round, Reading reading) {
   for (int passes = 1;; ++passes) {
     ChangeSet remaining;
     const auto enqueue = [&](PathView path, Change change) {
-      // Leave a file that is still being written to the copying task. A growing log file would differ in every pass,
-      // and each pass would put another copy of it into the trash.
+      // Do not compare a file again if it is still being written; queue it for the background copying task instead. A
+      // growing log file would differ in every pass, and each pass would put another copy of it into the trash.
       if (change.cause == ChangeCause::appended) return round.enqueue(path, change);
       remaining.add(path, change);
     };
@@ -284,8 +289,8 @@ Result<StoredTree> Mirror::open_decrypted(const Context& ctx, OnOutage on_outage
 
 bool Mirror::begin_restore(const Context& ctx) {
   restoring_ = Restoring::other_tree;
-  // If the backup is down, the restored files are not queued. If this mount is the backup's primary, its next full
-  // comparison copies them.
+  // If the backup is down, return false, so that the files that the restore writes are not queued for copying. If this
+  // mount is the backup's primary, its next full comparison copies them.
   const Result<BackupStore::Opened> opened = open_stores(ctx, OnOutage::wait);
   if (!opened) return false;
   const TreePair trees{ctx, *primary_, backup_, counters_, opened->tree};
@@ -309,7 +314,8 @@ Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
 
 Deadline Mirror::copy_changes() {
   if (restoring_ != Restoring::no) return Deadline::never();
-  // Get the ended removals before taking the queue. Their paths are then certain to have been queued already.
+  // Get the records of the finished removals and renames before taking the queue of changed paths. In this order, the
+  // paths of those mutations are certain to have been queued already.
   const Removals ended = removals_.own_ended();
   ChangeSet changes;
   ChangeSet outstanding;
@@ -332,8 +338,8 @@ Deadline Mirror::copy_changes() {
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
   outstanding.merge(retry_.failed);
-  // A short command runs no comparison, which would remove the "incomplete" marker of a new backup. If the command has
-  // created the backup, its own changes may have completed it, so it checks that when it closes.
+  // A new backup has an "incomplete" marker, which the first full comparison removes. A CLI command runs no such
+  // comparison. If the command has created the backup, it therefore checks at its exit whether the backup is complete.
   const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
@@ -359,8 +365,9 @@ Deadline Mirror::copy_changes() {
   return retry_.failed.empty() ? Deadline::never() : retry_.due;
 }
 
-// Runs one round of the auxiliary task. This task and the copying task never take overlapping changes, so neither
-// repeats the work of the other. Failed changes go back into the queue, and the copying task retries and reports them.
+// Runs one pass of the auxiliary task, which copies new changes while the main copying task is busy. The two tasks
+// never take overlapping paths, so neither repeats the work of the other. Failed changes go back into the queue, and
+// the main task retries and reports them.
 Deadline Mirror::copy_unrelated_changes() {
   if (restoring_ != Restoring::no) return Deadline::never();
   Removals ended = removals_.own_ended();
@@ -376,8 +383,9 @@ Deadline Mirror::copy_unrelated_changes() {
     outstanding.merge(state_.taken);
     state_.taken_by_auxiliary = changes;
   }
-  // After a ChangeSet has overflowed, its entry "/" stands for unknown paths, and would keep every removal record from
-  // being deleted. Ignore that entry, and instead delete only the records whose own paths this round applies.
+  // A ChangeSet that has overflowed contains "/", which stands for unknown paths. A removal record is kept while it
+  // overlaps an outstanding path, so "/" would keep all of them. Ignore "/" here, and instead delete only the records
+  // whose own paths this pass applies to the backup.
   outstanding = outstanding.without_root();
   std::erase_if(ended, [&](const auto& record) {
     const auto change = changes.paths().find(record.second.path.text());
@@ -484,7 +492,8 @@ void Mirror::wait_for_flush(int64_t start_ns, const std::function<void(uint64_t 
   const std::optional<uint64_t> first_round = poll_flush();
   uint64_t steps = counters_.steps;
   uint64_t files = counters_.copied + counters_.removed;
-  // Count the polls instead of reading the clock, so that a suspended process does not mistake its pause for a stall.
+  // Measure the time without progress by counting polls instead of reading the clock. Otherwise a process that was
+  // suspended would conclude that the copying has stalled.
   int64_t stalled_ms = 0;
   for (std::optional<uint64_t> round = first_round; round && !is_interrupted(); round = poll_flush()) {
     const uint64_t previous_steps = std::exchange(steps, counters_.steps.load());

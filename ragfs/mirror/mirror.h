@@ -49,27 +49,29 @@ class Mirror {
   void start();
   // Queues a path after it has changed in the primary. Never waits for I/O.
   void add_change(PathView path, Change change);
-  // Whether a removal or rename of `path` must be added to removals() before it begins.
+  // Whether a removal or rename of `path` must be recorded in this mirror's RemovalLog before that mutation begins.
   bool records_removal_of(PathView path) const {
     return backup_.options().is_persistent && !primary_->is_excluded(path);
   }
   std::shared_ptr<FileSystem> primary_files() const { return primary_->tree().raw; }
   RemovalLog& removals() { return removals_; }
   const BackupStore::Options& options() const { return backup_.options(); }
-  // Sends no request.
+  // Returns the backup's state as this process knows it, without a request to any storage.
   BackupStatus status() const;
 
   // Checks that the mirror can work, without writing anything.
-  // Errors: invalid_operation if the backup refuses this primary or has a hold; those of the storage.
+  // Errors: invalid_operation if the backup refuses this primary, or is on hold after a large loss of files; those of
+  // the storage.
   Result<void> check(const Context& ctx, OnOutage on_outage);
   // Changes nothing. Errors: invalid_operation if some local users can read the backup but not the primary.
   Result<void> check_privacy() const;
 
   // The methods below are an operator's commands, so they read the backup with OnOutage::wait.
 
-  // See verify_backup().
+  // Reads the primary and the backup completely, and reports their differences to `sinks`. Changes nothing.
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
-  // Like verify(), but also repairs the differences. For `force`, see Authority::forcing. Errors: those of check().
+  // Like verify(), but also repairs the differences. With `force`, it also makes this mount the backup's primary, and
+  // removes the copies of files that the primary has lost (Authority::forcing). Errors: those of check().
   Result<void> synchronize(const Context& ctx, bool force = false, const FileSink& on_file = {});
   // Makes this mount the backup's primary, if the mount has every file that the backup has a copy of. It compares the
   // trees twice, and calls `on_file` for the files of both comparisons. Errors: those of check().
@@ -80,15 +82,16 @@ class Mirror {
   // the writes of the restore are copied afterwards, and the copies that they replace go to the trash. Otherwise those
   // writes are not queued.
   bool begin_restore(const Context& ctx);
-  // Resumes the copying, and ends a hold if the primary has its lost files again. With `needs_trash`, the hold stays,
-  // because the user still needs the trash and it could expire without the hold. This never makes the mount the
-  // backup's new primary. Errors: those of synchronize().
+  // Resumes the copying after a restore. If the backup is on hold after a large loss, and the primary has the lost
+  // files again, this also ends the hold. With `needs_trash`, the hold stays, because the user still needs the trash,
+  // which expires only outside a hold. This never makes the mount the backup's new primary. Errors: those of
+  // synchronize().
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Stops the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a
-  // backup fails, makes no progress for 5 s, or needs more than 60 s. A short command keeps waiting while it makes
-  // progress, for up to eight rounds, because there may be no later process whose comparison would copy its changes.
-  // Changes that are made after close() are still copied.
+  // backup fails, makes no progress for 5 s, or needs more than 60 s. A CLI command keeps waiting while it makes
+  // progress, for up to eight passes of the copying task, because there may be no later process that would copy its
+  // changes. Changes that are made after close() are still copied.
   // `on_progress` receives the number of files that were copied or removed since its last call.
   static void close(std::span<const std::shared_ptr<Mirror>> mirrors,
                     const std::function<void(uint64_t files)>& on_progress = {});
@@ -116,15 +119,18 @@ class Mirror {
     ChangeSet queued;
     TaskState copying;
     TaskState comparing;
-    ChangeSet taken;               // the changes of the copying task's running round, and its failed changes
-    ChangeSet taken_by_auxiliary;  // the changes of the auxiliary task's running round; otherwise empty
-    // When the auxiliary task may start. It is never() while the copying task is idle, and also after the auxiliary
-    // task has failed during the current round of the copying task.
+    // The changes that the copying task is working on now, including those that have failed earlier.
+    ChangeSet taken;
+    // The changes that the auxiliary task is copying now. Empty while that task is idle.
+    ChangeSet taken_by_auxiliary;
+    // When the auxiliary task may start to help the copying task. The value is never() while the copying task is idle.
+    // After a failure of the auxiliary task, it is also never() until the copying task's current pass ends.
     Deadline auxiliary_due;
-    // RoundResult::is_down of the copying task's last round
+    // Whether the backup could not be opened, or refused this primary, in the last pass of the copying task.
     bool is_down = false;
-    uint64_t rounds = 0;              // the number of finished rounds of the copying task
-    bool is_flush_requested = false;  // the next round also retries the failed paths, without the usual pause
+    uint64_t rounds = 0;  // the number of finished rounds of the copying task
+    // Set by close(). The copying task's next pass then also retries the failed paths, without the usual pause.
+    bool is_flush_requested = false;
     bool has_changes_since_close = false;
     uint64_t errors = 0;
     uint64_t held_files = 0;
@@ -142,7 +148,7 @@ class Mirror {
   };
   struct RoundResult {
     Result<void> result;
-    bool is_down = true;  // the backup could not be opened, or has refused the round
+    bool is_down = true;  // the backup could not be opened, or has refused this primary
   };
 
   Result<BackupStore::Opened> open_stores(const Context& ctx, OnOutage on_outage);
@@ -153,12 +159,13 @@ class Mirror {
                         const FileSink& on_compared = {});
   Result<StoredTree> open_for_round(const Context& ctx, Authority authority);
   Result<void> compare_trees(Round& round, Reading reading);
-  // Repeats compare_trees() under the lease of `round` until nothing is left to do. Returns the last result.
+  // Repeats the full comparison under the lease of `round`, until it leaves no further work or has run kMaxRepairPasses
+  // times. Returns the result of the last comparison.
   Result<void> compare_until_settled(const Round& round, Reading reading);
   Result<void> repair(const Context& ctx, Authority authority, Reading reading, const FileSink& on_file = {});
   // Applies `changes` to the backup, and leaves only the failed paths in `changes`. Then deletes the removal records in
-  // `ended`, whose mutations have returned and have queued their paths. A record is kept if it overlaps a path that
-  // this round has not finished, or a path in `outstanding`, which holds the changes that are not part of this round.
+  // `ended`, which describe finished removals and renames. A record is kept if the backup may still lack its change: if
+  // it overlaps a path that this round has not finished, or a path in `outstanding` (the changes outside this round).
   Result<void> apply_changes(Round& round, ChangeSet& changes, const Removals& ended, const ChangeSet& outstanding);
   Deadline copy_changes();
   Deadline copy_unrelated_changes();
@@ -173,7 +180,8 @@ class Mirror {
   // since the last close(), so that there is nothing to wait for.
   bool request_flush();
   void wait_for_flush(int64_t start_ns, const std::function<void(uint64_t files)>& on_progress);
-  // Waits for up to kFlushPollMs. Returns State::rounds, or nullopt if nothing is left to wait for.
+  // Waits for up to kFlushPollMs for the queued changes to be copied. Returns the number of passes that the copying
+  // task has finished, or nullopt if nothing is left to wait for.
   std::optional<uint64_t> poll_flush();
   bool is_short_command() const { return !compare_ms_; }
   void log(LogLevel level, std::string_view action, std::string_view message) const;
@@ -186,14 +194,16 @@ class Mirror {
   MirrorCounters counters_;
   RemovalLog removals_{*primary_->tree().raw, backup_.options().name};
   Retry retry_;
-  // Set while the backup needs an operator, because it has a hold or refuses this primary. Until this time, the
-  // comparing task only polls whether the problem has ended, instead of comparing. Only that task uses this field.
+  // Set while the backup needs an operator, because it refuses this primary or is on hold after a large loss of files.
+  // Until this time, the comparing task runs no comparison, and only polls whether the problem has ended. Only that
+  // task uses this field.
   std::optional<Deadline> polls_until_;
   std::atomic<uint64_t> compared_paths_{0};  // the number of paths in the last complete comparison
   std::atomic<Restoring> restoring_{Restoring::no};
-  std::atomic<bool> has_begun_backup_{false};  // this process was the first to write to the storage
-  std::atomic<bool> is_exposed_{false};        // check_privacy() has failed, and the log says so
-  std::atomic<bool> is_inherited_{false};      // true in a child of fork(), until its first change
+  std::atomic<bool> has_begun_backup_{false};  // this process has initialized a new backup
+  // True after a warning was logged that some local users can read the backup but not the primary.
+  std::atomic<bool> is_exposed_{false};
+  std::atomic<bool> is_inherited_{false};  // true in a child of fork(), until its first change
   mutable Mutex mutex_;
   CondVar round_ended_;
   State state_ RAGFS_GUARDED_BY(mutex_);

@@ -99,8 +99,8 @@ class MirroredFileSystem final : public FileSystemWrapper {
     if (result.has_value()) {
       enqueue(path, {.cause = cause});
     } else if (result.error().effect != Effect::none) {
-      // A failed call may still have changed the path. A call without any effect is not queued, because its path may be
-      // unreadable, and copying it would then keep failing.
+      // Queue the path although the call has failed, because it may still have changed the path. This is skipped if the
+      // call certainly had no effect, because the path may then be unreadable, and copying it would keep failing.
       enqueue(path, {});
     }
     return result;
@@ -118,7 +118,8 @@ class MirroredFileSystem final : public FileSystemWrapper {
   std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
     removal.path = real_path(ctx, removal.path);
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
-    // The removal records are written without the caller's path locks, so copy only these two fields of `ctx`.
+    // The records of this removal are written without the caller's path locks. Their context therefore gets only the
+    // caller's deadline and cancellation.
     const Context log_ctx{.deadline = ctx.deadline, .cancellation = ctx.cancellation};
     std::vector<std::pair<RemovalLog*, std::string>> records;
     const auto cancel_records = [&] {

@@ -13,7 +13,7 @@
 
 namespace ragfs {
 
-// Adds the layer to `files`, if there are any `mirrors`.
+// Returns `files` wrapped in a MirroredFileSystem, or `files` itself if `mirrors` is empty.
 std::shared_ptr<FileSystem> with_mirrors(std::shared_ptr<FileSystem> files,
                                          std::vector<std::shared_ptr<Mirror>> mirrors);
 

@@ -20,8 +20,8 @@ constexpr int64_t kStaleAliasPollMs = 100;
 
 uint64_t hash_of_entry(PathView dir, std::string_view name) { return hash64(name, hash64(dir.text())); }
 
-// Whether a disk can confuse `name` only with names that differ from it in ASCII case. A name with a tilde is not
-// simple, because it may be the short (8.3) name of another entry.
+// Whether `name` is "simple": the only names that a disk could confuse it with are its variants in ASCII upper and
+// lower case. A name with a tilde is not simple, because it may be the short (8.3) name of another entry.
 bool is_simple_name(std::string_view name) {
   if (name.ends_with('.') || name.ends_with(' ')) return false;
   while (!name.empty()) {
@@ -71,7 +71,8 @@ Result<NameChecker::Lookup> NameChecker::look_up(PathView path) {
   }
   RAGFS_ASSIGN_OR_RETURN(const bool is_exact, is_listed(path));
   if (is_exact) return Lookup::exact;
-  // Confirm that the entry still exists. If it was removed before the listing, it is absent and not an alias.
+  // The listing lacks this name, so confirm that a lookup still finds it. The entry may simply have been removed before
+  // the listing, which must not be mistaken for an entry with another spelling.
   RAGFS_RETURN_IF_ERROR(files_.stat(ctx_, path));
   return Lookup::alias;
 }
@@ -82,9 +83,9 @@ bool NameChecker::is_missing(PathView path) const {
 }
 
 bool NameChecker::is_evidently_exact(PathView path) const {
-  // The test below takes a name as exact if a lookup with swapped case finds nothing. Do not use it on a disk that is
-  // known to ignore case. After "Notes" is removed there, the kernel's cache may still find the alias "notes", while
-  // "NOTES" is missing. That stale alias would pass the test.
+  // The test below concludes that a name is stored with exactly this spelling if a lookup with swapped case finds
+  // nothing. Do not use it on a disk that is known to ignore case. After "Notes" is removed there, the kernel's cache
+  // may still find "notes", while "NOTES" is missing. The name "notes" would then wrongly pass the test.
   if (ignores_case_) return false;
   if (!is_simple_name(path.name())) return false;
   const std::string swapped = with_swapped_case(path.name());

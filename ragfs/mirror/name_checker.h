@@ -17,20 +17,23 @@ namespace ragfs {
 
 class NameChecker {
  public:
-  // Borrows both.
+  // Borrows `ctx` and `files`.
   NameChecker(const Context& ctx, FileSystem& files);
 
-  // True for a local directory, because its disk may have any of these rules. If false, find_alias() sends no request.
+  // Whether the storage may confuse two spellings of a name, such as "notes" and "Notes". This is true for a local
+  // directory. If it is false, find_alias() sends no request.
   bool may_have_aliases() const { return files_.traits().may_have_aliases(); }
-  // Returns the shortest prefix of `path` that is an alias. Errors: those of the storage.
+  // Returns the shortest prefix of `path` whose lookup finds an entry with another spelling, or nullopt if there is no
+  // such prefix. Errors: those of the storage.
   Result<std::optional<PathView>> find_alias(PathView path);
-  // Returns the stored path of an alias, if the two differ only in case.
+  // Returns the spelling that the disk has stored for `alias`, such as "Notes" for "notes". Returns nullopt unless the
+  // two differ only in case.
   std::optional<Path> stored_path(PathView alias) const;
-  // Waits for up to 1.5 s until the stale aliases among `paths` have disappeared. With FUSE or SMB, the kernel caches
-  // the lookup of each spelling separately, so an alias is still found for a while after its entry was removed.
+  // Waits for up to 1.5 s until lookups of `paths` no longer find removed entries of another spelling. With FUSE or
+  // SMB, the kernel caches each spelling separately, so "notes" is still found for a while after "Notes" was removed.
   void wait_for_stale_aliases(std::span<const PathView> paths);
-  // Forgets which names were found to be stored exactly. Call this before each batch, because an earlier batch may have
-  // removed those entries.
+  // Clears the cache of names whose spelling was confirmed. Call this before each batch of changes, because an earlier
+  // batch may have removed those entries.
   void forget();
 
  private:
@@ -40,8 +43,8 @@ class NameChecker {
   bool is_missing(PathView path) const;
   // Tests whether the disk ignores case, by looking up the mirror's own files with upper and lower case swapped.
   bool probe_ignores_case() const;
-  // Returns true if the existing `path` is certainly not an alias. This test is cheaper than listing the directory, but
-  // a result of false proves nothing.
+  // Returns true if the existing `path` is certainly stored with exactly this spelling. This test is cheaper than
+  // listing the directory, but a result of false proves nothing.
   bool is_evidently_exact(PathView path) const;
   Result<bool> is_listed(PathView path);
   bool is_remembered(PathView path) const;
@@ -49,9 +52,11 @@ class NameChecker {
 
   const Context& ctx_;
   FileSystem& files_;
-  const bool ignores_case_;  // even if this is false, individual directories may ignore case
+  // Whether the disk was found to ignore case. Even if this is false, individual directories may ignore case.
+  const bool ignores_case_;
   mutable Mutex mutex_;
-  std::unordered_set<uint64_t> exact_ RAGFS_GUARDED_BY(mutex_);  // hashes of paths that are not aliases; bounded
+  // The hashes of the paths that are known to be stored with exactly that spelling. The size of the set is limited.
+  std::unordered_set<uint64_t> exact_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

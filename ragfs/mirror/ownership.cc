@@ -42,8 +42,8 @@ void Ownership::claim_paths(OwnershipRecord& record, std::span<const PathView> p
   const std::vector<PathView> roots(unowned.begin(), unowned.end());
   const std::vector<Result<FileInfo>> originals = trees_.source.fs().stat_many(trees_.ctx, roots);
   const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, roots);
-  // Ignore errors here, so that one path does not hold up the others. The path stays unowned, so copying it fails
-  // later.
+  // Ignore errors here, so that one path does not delay the others. The failed path is not recorded as owned by the
+  // mirror, so the attempt to copy it reports an error later.
   for (size_t i = 0; i < roots.size(); ++i) {
     if (!originals[i]) continue;
     if (!copies[i]) {
@@ -108,8 +108,8 @@ Result<void> Ownership::release_unused() {
   std::vector<Path> unused = lease_.record().owned_roots();
   RAGFS_RETURN_IF_ERROR(extract_existing(unused));
   RAGFS_RETURN_IF_ERROR(set_all(unused, false));
-  // Look again, and reclaim the names that exist now. Another process may have read the record just before our update,
-  // and may be copying a new file under one of these names.
+  // Look at the released names again, and record those that exist now as owned once more. Another process may have read
+  // the ownership record just before our update, and may be copying a new file under one of these names.
   const Result<std::vector<Path>> reused = extract_existing(unused);
   return set_all(reused.value_or(unused), true);
 }

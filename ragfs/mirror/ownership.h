@@ -18,19 +18,21 @@ class Ownership {
   explicit Ownership(Round& round)
       : trees_(round.trees), lease_(round.lease), force_(round.authority == Authority::forcing) {}
 
-  // Records as owned each of `paths` that exists in the primary, unless the backup has unrelated data at that path.
-  // Errors: invalid_operation if the backup belongs to another primary; those of both stores.
+  // Records that the mirror owns each of `paths` that exists in the primary, unless the backup has another program's
+  // data at that path.
+  // Errors: invalid_operation if the backup belongs to another primary; those of the primary's and the backup's
+  // storage.
   Result<void> claim(std::span<const PathView> paths);
   // Like claim(), for the entries of the root directory.
   Result<void> claim_all();
-  // Gives up the owned paths that neither side has any more.
+  // Removes the paths from the ownership record that no longer exist in either the primary or the backup.
   Result<void> release_unused();
 
  private:
   void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
   Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
-  // Claims `root`, which already exists in the backup, if the primary has everything that the backup has there.
-  // Otherwise, a directory is marked as shared, and its entries are claimed one by one.
+  // Records that the mirror owns `root`, which already exists in the backup, if the primary has everything that the
+  // backup has there. Otherwise, a directory is recorded as shared with other programs, and each entry is judged alone.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
   // Moves the paths that exist in the primary or in the backup from `roots` to the result.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;

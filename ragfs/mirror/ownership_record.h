@@ -19,19 +19,26 @@ namespace ragfs {
 
 enum class BackupRole : uint8_t {
   backup = 0,
-  promoting = 1,  // the promotion has begun: mirrors get no new lease, but an earlier lease may still be valid
+  // The backup is becoming a primary. Mirrors get no new lease to change it, but an earlier lease may still be valid.
+  promoting = 1,
   promoted = 2,
 };
 
 // Times are since 1970-01-01 UTC.
 struct BackupHeader {
-  uint64_t primary_id = 0;  // 0 if there is no record, and after a promotion
-  uint64_t backup_id = 0;   // random; 0 if primary_id is 0
-  uint64_t generation = 0;  // see BackupLease
+  // The random ID of the backup's primary. It is 0 if the backup has no ownership record, or has itself become a
+  // primary.
+  uint64_t primary_id = 0;
+  uint64_t backup_id = 0;  // the backup's own random ID; 0 if primary_id is 0
+  // A counter that the primary stores too. A lower value in the primary reveals that the primary was rolled back.
+  uint64_t generation = 0;
   BackupRole role = BackupRole::backup;
-  int64_t held_at_ns = 0;        // when a large loss of files was found; 0 = no hold (see reconciler.h)
-  uint64_t lost_files = 0;       // the number of files in that loss
-  int64_t taken_over_at_ns = 0;  // when the mirror took over existing data; another program wrote the older copies
+  // When a large loss of files in the primary was found. Their copies are then kept until an operator decides (a
+  // "hold"). 0 means that there is no hold.
+  int64_t held_at_ns = 0;
+  uint64_t lost_files = 0;  // the number of lost files whose copies are being kept
+  // When the mirror took over a backup that already held data. Another program wrote the copies that are older.
+  int64_t taken_over_at_ns = 0;
   friend bool operator==(const BackupHeader&, const BackupHeader&) = default;
 };
 
@@ -41,21 +48,24 @@ class OwnershipRecord {
   static Result<OwnershipRecord> decode(std::string_view bytes);
   std::string encode() const;
 
-  // Whether the copies of lost files and the trash are kept until an operator decides.
+  // Whether the backup is on hold after a large loss of files in the primary. The copies of those files and the trash
+  // are then kept until an operator decides.
   bool is_held() const { return header.held_at_ns != 0; }
 
   // Whether the mirror owns `path` and everything below it.
   bool owns(PathView path) const;
   bool is_shared(PathView path) const;
-  // False for unrelated data. In a backup that no mirror has claimed, all data counts as copies.
+  // Whether `path` holds copies, and not another program's data. If the backup has no primary, all its data counts as
+  // copies.
   bool is_restorable(PathView path) const { return header.primary_id == 0 || owns(path) || is_shared(path); }
-  // Returns the longest prefix of `path` whose parent is a shared directory. The rule for that prefix, if there is one,
-  // decides whether `path` is owned.
+  // Returns the prefix of `path` that decides whether the mirror owns `path`. That is the longest prefix whose parent
+  // is a directory that the mirror shares with other programs. If the record has no rule for it, `path` is not owned.
   PathView boundary(PathView path) const;
-  // The owned entries of the shared directories at and below `dir`.
+  // Returns the roots of the subtrees below `dir` that the mirror owns.
   std::vector<Path> owned_roots(PathView dir = {}) const;
 
-  // Both replace all rules at and below `path`. They do nothing unless the parent of `path` is a shared directory.
+  // Record `path` as owned by the mirror, as not owned, or as a directory that is shared with other programs. Both
+  // methods replace all rules at and below `path`. They do nothing unless the parent of `path` is shared.
   void set_owned(PathView path, bool owned);
   void set_shared(PathView path);
 
@@ -68,10 +78,12 @@ class OwnershipRecord {
   // parent is not shared.
   bool erase_rules(PathView path);
 
-  std::map<std::string, bool, std::less<>> rules_;  // by path; true = owned, false = shared
+  // The rule for each path: true = the mirror owns the subtree; false = the directory is shared with other programs.
+  std::map<std::string, bool, std::less<>> rules_;
 };
 
-// Both return an empty record if the backup has none. Errors: invalid_data, with advice; those of the storage.
+// Both functions return an empty record if the backup has none.
+// Errors: invalid_data if the record is damaged, with advice for the operator in its message; those of the storage.
 Result<OwnershipRecord> decode_ownership_record(const std::optional<Bytes>& stored);
 Result<OwnershipRecord> read_ownership_record(const Context& ctx, FileSystem& backup);
 

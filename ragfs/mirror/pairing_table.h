@@ -19,9 +19,9 @@ class PairingTable {
   static Result<PairingTable> decode(std::string_view bytes);
   std::string encode() const;
 
-  // Whether this primary has been paired with a backup of this configured name, whichever storage that backup used.
+  // Whether this primary has ever been copied to a backup with this configured name, in whichever storage.
   bool has_name(std::string_view name) const;
-  // Returns 0 for an unknown backup.
+  // Returns the counter with which a rollback of the primary is detected (backup_lease.h), or 0 for an unknown backup.
   uint64_t generation(uint64_t backup_id) const;
   // Increments the backup's generation, and returns the new value. An unknown backup is added. If the table is full,
   // the backup that has been unused for the longest time is dropped.

@@ -36,23 +36,25 @@ class PrimaryStore {
   // Whether `path` and everything below it are never copied.
   bool is_excluded(PathView path) const;
 
-  // Returns the random ID that is stored with the files, or nullopt. Errors: those of the storage.
+  // Returns the primary's random ID, which is stored among its files, or nullopt if it has none yet.
+  // Errors: those of the storage.
   Result<std::optional<uint64_t>> read_id(const Context& ctx) const;
   Result<uint64_t> read_or_create_id(const Context& ctx) const;
 
-  // Both treat a missing or damaged table as empty. The existing backups then refuse this primary, because it seems to
-  // have an older generation. Errors: those of the storage and of `edit`.
+  // Read and update the primary's list of its backups. Both methods treat a missing or damaged list as empty. The
+  // existing backups then refuse this primary, because it looks like an older snapshot.
+  // Errors: those of the storage and of `edit`.
   Result<PairingTable> read_pairings(const Context& ctx) const;
   Result<void> update_pairings(const Context& ctx, const std::function<Result<void>(PairingTable&)>& edit) const;
 
-  // If this primary is a promoted backup, erases the expired days of the trash that it still has from that time.
-  // Errors: those of the storage.
+  // If this primary was once a backup, it still has the trash from that time. This erases the expired parts of that
+  // trash. Errors: those of the storage.
   Result<void> expire_own_trash(const Context& ctx, int64_t retention_days) const;
 
-  // Makes upstream's module copy every file when it next mounts this storage, because its replication log does not
-  // contain our changes. After the first success, further calls do nothing.
+  // Makes OpenViking's own module copy every file to its backups when it next mounts this storage, because that
+  // module's replication log does not contain our changes. After the first success, further calls do nothing.
   Result<void> invalidate_upstream_log(const Context& ctx);
-  // Whether `path` is an account that upstream has replicated to the backup with that name.
+  // Whether `path` is the directory of an account that OpenViking's own module has replicated to the backup `backup`.
   Result<bool> was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const;
 
  private:

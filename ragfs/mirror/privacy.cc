@@ -17,9 +17,9 @@ std::string real_host_path(const std::string& path) {
   return std::filesystem::canonical(path, error);
 }
 
-// Returns the access to `root` of a user who is not its owner and whose only group is `group`: S_IROTH if the user may
-// read it, and S_IXOTH if the user may search it. Ancestors that `root` has in common with `peer` are ignored, because
-// they protect both paths equally.
+// Returns what a user may do with `root`, assuming that the user is not its owner and belongs only to `group`. The
+// result has S_IROTH if the user may read `root`, and S_IXOTH if the user may search it. Ancestors that `root` has in
+// common with `peer` are ignored, because they protect both paths equally.
 mode_t access_of(std::optional<gid_t> group, const std::string& root, const std::string& peer) {
   const auto bits_at = [&](const std::filesystem::path& path) -> mode_t {
     struct stat status{};
@@ -49,9 +49,9 @@ bool may_keep_group(const struct stat& status, const std::string& copy, const st
   return (excludes_others || (status.st_mode & S_IWGRP) != 0) && !admits_more(status.st_gid, copy, original);
 }
 
-// Whether the mode of `copy` must be left alone. That is so for a sticky directory such as /tmp. It is also so if the
-// ownership record belongs to a user other than root or the owner of `copy`: that user runs the mirror, and would be
-// locked out if a command that root runs restricted the mode.
+// Whether the permission bits of the backup's root, `copy`, must not be restricted. This applies to a sticky directory
+// such as /tmp. It also applies if the mirror runs as a user who is neither root nor the owner of `copy`, because that
+// user would be locked out. The owner of the backup's ownership record file shows which user runs the mirror.
 bool is_needed_by_others(const struct stat& status, const std::string& copy) {
   if ((status.st_mode & S_ISVTX) != 0) return true;
   struct stat record{};

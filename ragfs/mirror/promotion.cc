@@ -18,16 +18,16 @@
 namespace ragfs {
 namespace {
 
-// A promotion waits for one lease period until the mirrors' leases have expired, and for a second period so that the
-// requests that they have already sent can finish.
+// Before a backup is written as a primary, the process waits for two lease periods. In the first, the leases of the
+// backup's old mirrors expire. In the second, the requests that those mirrors have already sent can finish.
 constexpr int64_t kPromotionWaitMs = 2 * BackupLease::kLeaseMs;
 
 Result<bool> needs_promotion(const Context& ctx, FileSystem& raw) {
   const Result<OwnershipRecord> record = read_ownership_record(ctx, raw);
   if (record) return record->header.primary_id != 0 || record->header.role == BackupRole::promoting;
   const Error& error = record.error();
-  // Treat a damaged record as that of a backup. Overwriting it loses nothing, because an operator would be told to
-  // delete it anyway.
+  // If the ownership record is damaged, assume that this storage is a backup. Overwriting the record loses nothing,
+  // because an operator would be told to delete it anyway.
   if (error.code == ErrorCode::invalid_data) return true;
   if (error.code == ErrorCode::is_a_directory) return false;
   // If access to the record is denied, assume that this is not a backup. The credentials may be limited to a part of

@@ -11,8 +11,8 @@
 
 namespace ragfs {
 
-// If `raw` is a backup, marks it as promoted, and waits until the leases of its mirrors have ended (backup_lease.h).
-// Errors: those of the storage; timeout.
+// If `raw` is a backup, marks it as a primary, and waits until its old mirrors can no longer change it
+// (backup_lease.h). Errors: those of the storage; timeout.
 Result<void> promote(const Context& ctx, FileSystem& raw);
 
 // Returns `files` with a layer that calls promote() before the first mutation. `raw` is the storage of `files`.

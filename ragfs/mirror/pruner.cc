@@ -37,10 +37,11 @@ void Pruner::note_vanished(const CopyTask& task) {
   }
 }
 
-// Our overwrite really creates a new copy if another round removes the earlier copy while our write is in flight. An
-// object store does not report this, and If-Match cannot prevent it, because MinIO ignores it for a missing key. The
-// only evidence is that the earlier copy is in a trash folder that is newer than our batch. If we find no such
-// evidence, for example because of an error, the file counts as lost.
+// Finds the overwrites that have really created a new copy, because a concurrent mirror removed the earlier copy while
+// our write was in flight. Such a copy must be removed too. An object store does not report this case, and If-Match
+// cannot prevent it, because MinIO ignores it for a missing key. The only evidence is that the earlier copy is in a
+// trash folder that is newer than our batch. Without that evidence, for example after an error, the file counts as lost
+// from the primary.
 void Pruner::find_late_overwrites() {
   std::map<Path, Path> overwritten = std::exchange(overwritten_, {});
   std::erase_if(overwritten, [&](const auto& file) { return explained_.explains(file.first); });
@@ -90,7 +91,8 @@ Result<void> Pruner::classify_subtree(PathView root) {
     open_directories.emplace_back(item.path);
     return {};
   };
-  // An error of classify() ends the whole round, whereas an error of the walk fails only this subtree.
+  // Keep the two kinds of errors apart. An error of classify() ends the mirror's whole pass, whereas an error of the
+  // walk fails only this subtree.
   Result<void> classified;
   const auto visit = [&](const WalkItem& item) -> Result<bool> {
     classified = classify_item(item);
@@ -120,8 +122,8 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   if (!round_.record().owns(path)) return {};
   // Skip an object whose key is not a valid path. It is listed under a substitute name, and no call can remove it.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
-  // During add_lost_directories(), only count further lost copies. Do not remove an explained copy: this round may have
-  // made it for a new file, after the removal that seems to explain it.
+  // add_lost_directories() only counts further lost files, so skip the paths that were already counted. Also skip a
+  // copy that a recorded removal covers: this pass may have made that copy for a new file, after the removal.
   if (counted_ && (counted_->contains(Path(path)) || is_explained(path))) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
@@ -133,8 +135,9 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   return batch_.size() < kMaxBatchPaths ? Result<void>() : remove_batch();
 }
 
-// Whether lost copies are removed at once, like explained ones. This applies to a backup in a process's memory too,
-// because an operator's command could never reach it to end a hold.
+// Whether a copy is removed at once even if its file has vanished from the primary without a removal through RAGFS.
+// This is so with `--force`. It is also so for a backup in a process's memory, because an operator's command could
+// never reach that backup to confirm the loss.
 bool Pruner::accepts_loss() const {
   return round_.authority == Authority::forcing || !trees_.backup.options().is_persistent;
 }
@@ -142,8 +145,8 @@ bool Pruner::accepts_loss() const {
 void Pruner::add_lost(Entry entry) {
   RAGFS_DCHECK(!accepts_loss());
   if (!entry.is_directory) ++counts_.lost_files;
-  // Add directories only while the list is less than half full. The list then always has room for all files of a loss
-  // that is small enough to be removed without an operator.
+  // Add directories only while the list of lost entries is less than half full. The list then always has room for all
+  // files of a loss that is small enough to be handled without an operator.
   const size_t room = entry.is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
   if (lost_.size() < room) lost_.push_back(std::move(entry));
 }
@@ -168,9 +171,9 @@ Result<void> Pruner::add_lost_directories() {
   return {};
 }
 
-// The order of the three checks matters: the original is absent, then it has no removal record, and then its copy still
-// exists. A removal through RAGFS cannot pass all three, because its record is stored before the original is removed,
-// and is deleted only after the copy is removed.
+// Confirms each lost file with three checks, whose order matters: the primary lacks the file, no removal of it is
+// recorded, and its copy still exists. A removal through RAGFS cannot pass all three, because its record is stored
+// before the primary's file is removed, and is deleted only after the copy is removed.
 Result<void> Pruner::recheck_lost() {
   const auto listed_files = [&] {
     return static_cast<uint64_t>(std::ranges::count(lost_, false, &Entry::is_directory));
@@ -208,7 +211,7 @@ Result<void> Pruner::remove_lost() {
   if (lost_.empty() || counts_.is_partial) return {};
   // Check the primary's identity again, because all files also seem lost if its disk has just been unmounted.
   RAGFS_RETURN_IF_ERROR(round_.lease.check());
-  if (round_.record().is_held()) return {};  // another process has begun a hold during this round
+  if (round_.record().is_held()) return {};  // another process has found a large loss meanwhile
   std::vector<Entry> entries = std::exchange(lost_, {});
   return remove_entries(entries);
 }
@@ -231,7 +234,8 @@ Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
     const FileTrace trace = current.trace(entry.path);
     bool is_changing = trace != explained_.trace(entry.path);
     for (const Path& destination : trace.destinations) {
-      // Treat an error like a change. The next round then looks at the destination again, and reports the error.
+      // Treat a failed lookup as if the destination were still changing. The path is then queued again, and the
+      // mirror's next pass reports the error.
       const Result<std::optional<FileInfo>> original = trees_.find_original(destination);
       if (!original || (*original && !(*original)->is_dir())) is_changing = true;
     }
@@ -292,8 +296,8 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
     const FileTrace trace = explained_.trace(entry.path);
     entry.is_left_by_rename = trace.needs_arrival;
     for (const Path& destination : trace.destinations) {
-      // If the destination is an alias, the primary has stored the file under another spelling, which the Reconciler
-      // copies. The file is then not lost, and neither is a file that was renamed to an excluded path.
+      // If the primary's disk has stored the destination under another spelling, the Reconciler copies the file under
+      // that spelling. The file is then not lost. Neither is a file that was renamed to a path that is never copied.
       const bool is_alias = trees_.source_names.find_alias(destination).value_or(std::nullopt).has_value();
       if (is_alias || trees_.primary.is_excluded(destination)) {
         entry.is_left_by_rename = false;
@@ -312,8 +316,8 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
       if (is_new) checked->second = check_becomes_free(task.alias);
       if (!checked->second) task.outcome = std::unexpected(checked->second.error());
     }
-    // The entry that occupies the destination's name may be the old copy itself, or that of another renamed file. So
-    // let the old copies be removed first, and queue the destination to be copied afterwards.
+    // The backup's disk confuses the destination's name with another entry, which may be the file's own old copy or
+    // that of another renamed file. So let the old copies be removed first, and queue the destination for later.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     const bool is_missing = task.outcome == CopyOutcome::absent || task.outcome == CopyOutcome::vanished;
     for (Entry* const entry : sources[task.path]) {
@@ -336,8 +340,8 @@ Result<void> Pruner::check_becomes_free(PathView alias) const {
     RAGFS_ASSIGN_OR_RETURN(const Path path, Path::join(alias.parent(), holder.name));
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(path));
     if (original || !round_.record().owns(path)) continue;
-    // Outside a hold, a directory needs no removal record. If the primary is an object store, a directory disappears
-    // with its last file, and no record is written for the directory itself.
+    // A directory is removed even if no removal of it is recorded, unless the backup is on hold after a large loss. The
+    // reason is that in an object store, a directory disappears with its last file, without a record of its own.
     if (accepts_loss() || explained_.explains(path) || (holder.is_dir() && !round_.record().is_held())) return {};
   }
   return fail_name_taken(alias);

@@ -25,7 +25,7 @@ namespace ragfs {
 class Pruner {
  public:
   struct Counts {
-    uint64_t surplus_files = 0;  // all files without an original, whether explained or lost
+    uint64_t surplus_files = 0;  // all files that only the backup has, whether they were removed deliberately or lost
     uint64_t lost_files = 0;
     uint64_t removed_files = 0;
     int64_t newest_lost_ns = 0;  // the latest modification time of the copies that recheck_lost() has seen
@@ -35,18 +35,20 @@ class Pruner {
   // Borrows `round`.
   explicit Pruner(Round& round) : round_(round), trees_(round.trees) {}
 
-  // The methods pass the failure of one path to Round::note_failure(). Their errors concern the whole round.
+  // If a single path fails, the methods below pass its error to Round::note_failure() and continue. They return an
+  // error only if the mirror's whole pass must end.
 
-  // Adds a file or a subtree of the backup that the primary lacks. Unrelated data in it is ignored.
+  // Adds a file or a subtree that the backup has and the primary lacks. Data of other programs in it is ignored.
   Result<void> add(PathView root, FileKind kind);
-  // Call this before add() for a task with the outcome `vanished`, because the task may have made a late copy.
+  // Call this before add() if the primary's file was removed while `task` copied it. The copy that the task has written
+  // must then be removed, even if the record of that removal is already gone.
   void note_vanished(const CopyTask& task);
-  // Removes the explained and late copies among the added paths, and collects the lost ones. Call this after the last
-  // add().
+  // Goes through the paths given to add(). Removes the copies of files that were removed or renamed through RAGFS, or
+  // that vanished while this pass first copied them. Collects the others as lost. Call this after the last add().
   Result<void> remove_explained();
-  // If the primary also lacks a directory above a lost file, counts the other lost copies in that directory too. The
-  // round may have seen only a few files of a large loss, and this reveals the real size. Call this after
-  // remove_explained(), and only while the loss seems small.
+  // If the primary also lacks a directory above a lost file, counts the other files in the backup's copy of that
+  // directory as lost too. This reveals the real size of a large loss, of which this pass may have seen only a few
+  // files. Call this after remove_explained(), and only while the loss seems small.
   Result<void> add_lost_directories();
   // Checks the lost files again, and drops those from the list that only seemed lost because of a concurrent change.
   Result<void> recheck_lost();
@@ -67,7 +69,8 @@ class Pruner {
   };
 
   bool is_below_root(PathView path) const;
-  // Moves a path from `overwritten_` to `late_` if another round had removed its earlier copy before our write.
+  // Finds the overwrites that have really created a new copy, because a concurrent mirror had just removed the earlier
+  // copy. Moves their paths from `overwritten_` to `late_`, so that the new copies are removed too.
   void find_late_overwrites();
   bool is_explained(PathView path) const { return explained_.explains(path) || late_.contains(path.text()); }
   // Calls classify() for each path of the subtree, and for a directory only after its entries.
@@ -76,20 +79,23 @@ class Pruner {
   bool accepts_loss() const;
   void add_lost(Entry entry);
   Result<void> remove_batch();
-  // Removes the files with `is_left_by_rename` from `entries`. Each is either counted as lost or queued again.
+  // Takes the renamed files that are missing at their destination (`is_left_by_rename`) out of `entries`. Each is
+  // either counted as lost or queued again.
   Result<void> extract_lost(std::vector<Entry>& entries);
   Result<void> remove_entries(std::span<Entry> entries);
   // Removes the entries and sets their outcomes: first the files, and then the directories from the deepest up.
   void remove_concurrently(std::span<Entry> entries) const;
-  // For each entry that was renamed, copies the file at the destination. Sets the entry's `is_left_by_rename`, and sets
-  // an error as its outcome if the destination could not be copied. If this makes a late copy of a destination, that
-  // copy is appended to `entries`, so that it is removed too.
+  // Copies each renamed file in `entries` to its new name in the backup, before its old copy is removed. Sets the
+  // entry's `is_left_by_rename`, and sets an error as its outcome if the copying has failed. If the primary's file is
+  // removed while it is copied, the new copy is appended to `entries`, so that it is removed too.
   Result<void> copy_destinations(std::vector<Entry>& entries);
-  // Errors: already_exists unless the entry that `alias` reaches is about to be removed.
+  // The backup's disk confuses `alias` with an entry of another spelling. Fails with already_exists unless that entry
+  // is about to be removed.
   Result<void> check_becomes_free(PathView alias) const;
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<Pruned> remove(Entry& entry) const;
-  // Filters `lost_`: a file stays in the list only if its presence in `tree` equals `is_present`. Directories stay.
+  // Filters `lost_`. With `is_present`, it keeps the files that exist in `tree`, and otherwise those that do not.
+  // Directories always stay in the list.
   Result<void> keep_lost_if(const ComparedTree& tree, bool is_present);
 
   Round& round_;
@@ -97,12 +103,14 @@ class Pruner {
   std::map<std::string, FileKind, std::less<>> roots_;
   RemovalIndex explained_;
   std::set<std::string, std::less<>> late_;
-  // The vanished paths that already had a copy before this round wrote them, each with its CopyTask::found_copy_at.
+  // The paths whose copies this pass has overwritten while the primary's file was being removed. Each value is the
+  // task's CopyTask::found_copy_at, which tells when the earlier copy was seen.
   std::map<Path, Path> overwritten_;
   // Set only during add_lost_directories(): the paths that were already counted as lost.
   std::optional<std::set<Path>> counted_;
   std::vector<Entry> batch_;
-  std::vector<Entry> lost_;  // the list is bounded; `counts_` also counts the lost files that do not fit
+  // The lost files and directories. The list has a size limit, but `counts_` also counts the files that do not fit.
+  std::vector<Entry> lost_;
   Counts counts_;
 };
 

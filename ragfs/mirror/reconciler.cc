@@ -15,11 +15,12 @@
 namespace ragfs {
 namespace {
 
-// A loss between these two limits is large if it exceeds a tenth of the backup.
+// A loss of up to kMaxSmallLossFiles files is small, and one of more than kMaxAcceptedLossFiles is large. Between these
+// limits, a loss is large if it exceeds a tenth of the backup.
 constexpr uint64_t kMaxSmallLossFiles = 10;
 constexpr uint64_t kMaxAcceptedLossFiles = 1'000;
-// Only an operator can end a hold, so a large loss is checked again before a hold begins. The pause before each check
-// lets the running rounds of other processes finish, whose changes may have looked like a loss.
+// A large loss of files puts the backup on hold, which only an operator can end, so the loss is checked again first.
+// The pause before each check lets the mirrors of other processes finish changes that may have looked like a loss.
 constexpr int kLossRechecks = 2;
 constexpr int64_t kLossRecheckPauseMs = 250;
 constexpr int64_t kMinCheckpointPauseMs = 10'000;
@@ -41,7 +42,8 @@ Result<void> Reconciler::apply(const ChangeSet& changes) {
   RAGFS_RETURN_IF_ERROR(compare_subtrees());
 
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  // If a full comparison follows, leave the lost files to it, because only the comparison sees the whole loss.
+  // If a full comparison follows, let it handle the files that the primary has lost, because only it sees the whole
+  // loss.
   const bool is_comparison_next = changes.paths().contains("/");
   if (!is_comparison_next && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(remove_small_loss());
   return copy_blocked();
@@ -108,7 +110,8 @@ Result<void> Reconciler::load_attributes() {
 Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_ASSIGN_OR_RETURN(const Removals ended, round_.removals.read_ended(trees_.ctx));
   Ownership ownership(round_);
-  // Claim all top-level entries, including those that are already equal, so that their later changes are copied.
+  // Record all top-level entries as owned by the mirror, even those whose copies are already equal, so that their later
+  // changes are copied.
   RAGFS_RETURN_IF_ERROR(ownership.claim_all());
   RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
@@ -204,8 +207,9 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
       return {};
     case CopyOutcome::blocked:
       blocked_.add(task.path, task.change);
-      // Do not prune the backup's directory if the primary's file only hides the originals below it. If this test
-      // returns an error, pruning is still safe, because the Pruner looks up each original before it removes the copy.
+      // Do not remove the backup's directory if the primary still has the files below it, and a file of the same name
+      // only hides them from listings. If this test fails with an error, continuing is still safe, because the Pruner
+      // looks up each file in the primary before it removes the copy.
       if (trees_.hides_originals(task.path).value_or(false)) return {};
       break;
     case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;
@@ -264,7 +268,8 @@ Result<void> Reconciler::settle_loss() {
     if (may_hide_loss && round_.authority != Authority::forcing) return {};
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
-    // If the hold has ended, no file is lost any more, so this removes only directories. Otherwise it removes nothing.
+    // If set_hold() has ended the hold, no file is lost any more, so this removes only the copies of lost directories.
+    // If the hold continues, this removes nothing.
     return pruner_.remove_lost();
   }
   // Recheck even a small loss, because on a busy primary concurrent removals make a few files seem lost in most
@@ -278,17 +283,18 @@ Result<void> Reconciler::settle_loss() {
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
   }
   if (is_large_loss()) return set_hold(counts().lost_files);
-  // Keep the lost copies if some path could not be copied. Another program may have renamed a lost file to that path,
-  // and the old copy would then be its only copy.
+  // Keep the copies of the lost files if some path could not be copied. Another program may have renamed one of those
+  // files to that path, and the copy under the old name would then be its only copy.
   return has_uncopied_paths_ ? Result<void>() : pruner_.remove_lost();
 }
 
 Result<void> Reconciler::set_hold(uint64_t lost_files) {
-  // Only a large loss begins a hold, and only an operator changes or ends it (rules 6 and 8 in reconciler.h).
+  // A hold keeps the copies of lost files. Only a large loss may begin it, and only an operator may change or end it.
   RAGFS_DCHECK(round_.record().is_held() ? round_.authority >= Authority::repairing : is_large_loss());
   return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
-    // Make the hold's time later than every lost copy, even if this host's clock is behind. The Copier saves a copy in
-    // the trash before a write replaces it only if the copy is older than the hold.
+    // Record a start time for the hold that is later than the time of every lost file's copy, even if this host's clock
+    // is behind. The reason is that the Copier protects only the copies that are older than the hold, by saving them in
+    // the trash before it overwrites them.
     if (!record.is_held()) record.header.held_at_ns = std::max(Clock::system().wall_ns(), counts().newest_lost_ns + 1);
     if (lost_files == 0) record.header.held_at_ns = 0;
     record.header.lost_files = lost_files;

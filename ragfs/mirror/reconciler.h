@@ -40,8 +40,8 @@ class Reconciler {
   // Borrows `round`. Call either apply() or apply_all(), and only once.
   explicit Reconciler(Round& round) : round_(round), trees_(round.trees), pruner_(round) {}
 
-  // Both methods pass the failure of a single path to Round::note_failure(). They return an error only if the whole
-  // round has failed.
+  // If a single path fails, apply() and apply_all() pass its error to Round::note_failure() and continue. They return
+  // an error only if the mirror's whole pass has failed.
 
   // Makes each path of `changes` in the backup equal to the primary's. Skips the entry "/", which needs apply_all().
   Result<void> apply(const ChangeSet& changes);
@@ -61,18 +61,20 @@ class Reconciler {
   Result<void> add_difference(const ComparedPath& item);
   Result<void> add_task(CopyTask task);
   Result<void> copy_batch();
-  // Saves the digests periodically, so that the next process need not read the same files again if this one is killed.
+  // Saves the files' content hashes periodically. If this process is killed, the next one need not read those files
+  // again.
   void checkpoint();
   Result<void> follow_up(const CopyTask& task);
   // Retries the paths in `blocked_`, because the Pruner may have removed the entries that were in their way.
   Result<void> copy_blocked();
   Result<void> retry_blocked();
   Result<void> compare_subtrees();
-  // If `path` was changed through a symlink or an alias, queues the path under which the primary really stores it.
+  // If `path` was changed through a symlink or under another spelling, queues the path that the primary really stores.
   void enqueue_real_path(PathView path, Change change);
   bool is_large_loss() const;
   Result<void> remove_small_loss();
-  // Removes the copies of lost files, or begins, continues or ends a hold.
+  // Decides about the files that the primary has lost. It removes the copies after a small loss, and puts the backup on
+  // hold after a large one. For an operator's command, it ends a hold if no file is lost any more.
   Result<void> settle_loss();
   Result<void> set_hold(uint64_t lost_files);
 
@@ -82,9 +84,10 @@ class Reconciler {
   std::vector<CopyTask> batch_;
   std::vector<Path> subtrees_;  // directories that are still to be compared
   ChangeSet blocked_;           // paths that cannot be copied until another entry is removed
-  // The latest path in the comparison that is a directory in the primary but a file in the backup.
+  // The last path that the comparison has found to be a directory in the primary but a file in the backup.
   std::optional<Path> replaced_file_;
-  Deadline next_checkpoint_;  // when to save the digests next; never() outside a full comparison
+  // When to save the files' content hashes next. It is never() outside a full comparison.
+  Deadline next_checkpoint_;
   uint64_t compared_paths_ = 0;
   uint64_t primary_files_ = 0;
   uint64_t files_on_both_sides_ = 0;

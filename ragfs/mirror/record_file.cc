@@ -25,8 +25,8 @@ Result<bool> compare_and_swap_file(const Context& ctx, FileSystem& files, PathVi
   if (swapped.has_value()) return swapped;
   if (swapped.error().code == ErrorCode::would_block) return false;
   if (swapped.error().code != ErrorCode::not_supported) return swapped;
-  // The storage has no compare-and-swap, so use a plain write, which lets it have a mirror too. If this overwrites a
-  // concurrent update, the mirror may later refuse to work, but no data is lost.
+  // This storage has no compare-and-swap. Use a plain write, so that mirroring still works with such storage. If the
+  // write overwrites a concurrent update, the mirror may later refuse to work, but no data is lost.
   RAGFS_RETURN_IF_ERROR(files.write(ctx, path, replacement, 0, WriteFlag::create));
   return true;
 }

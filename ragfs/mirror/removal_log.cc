@@ -26,8 +26,8 @@ constexpr int64_t kMaxRemovalNs = 3'600'000 * kNsPerMs;  // after this time, a r
 
 using NamedRemoval = Removals::value_type;
 
-// Whether the mutation of `a` is known to have ended before that of `b` began. Their paths must overlap. Records of
-// different series are never ordered, because they may come from hosts whose clocks differ.
+// Whether the mutation of `a` is known to have ended before that of `b` began. Their paths must overlap. The order is
+// known only within a series, a sequence of records from one process, because the clocks of hosts differ.
 bool is_known_earlier(const NamedRemoval& a, const NamedRemoval& b) {
   const auto series = [](std::string_view name) { return name.substr(name.find('-') + 1); };
   return series(a.first) == series(b.first) && a.first < b.first;
@@ -41,12 +41,12 @@ struct Route {
   std::vector<const NamedRemoval*> renames = {};
 };
 
-// `records` are the records that cover `route.name`. Returns those that may have moved or removed the file while it had
-// that name.
+// Returns the records that may have moved or removed the traced file while it had the name `route.name`. The argument
+// `records` holds all recorded removals and renames that cover this name.
 std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<const NamedRemoval*> records) {
   const NamedRemoval* const arrival = route.last();
-  // Drop the renames that the route has already used, because each happened only once. Also drop the mutations that
-  // ended before the file arrived at this name, because they cannot have affected it.
+  // Drop the renames that have already moved the file on its way to this name, because each happened only once. Also
+  // drop the mutations that ended before the file arrived at this name, because they cannot have affected it.
   std::erase_if(records, [&](const NamedRemoval* record) {
     return arrival != nullptr && (std::ranges::count(route.renames, record) > 0 || is_known_earlier(*record, *arrival));
   });
@@ -62,8 +62,8 @@ std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<con
   }
   if (departure == nullptr) return records;
   std::erase_if(records, [&](const NamedRemoval* record) {
-    // At the start of a route, keep the later renames too. The copy may belong to a newer file of the same name, and
-    // the destination of that file must also be copied before the copy is removed.
+    // For the file's first name, keep the later renames too. The copy in the backup may belong to a newer file of the
+    // same name, and the destination of that file must also be copied before the copy is removed.
     const bool may_rename_later_file = arrival == nullptr && record->second.moved_to;
     return !may_rename_later_file && is_known_earlier(*departure, *record);
   });
@@ -113,9 +113,10 @@ std::vector<const NamedRemoval*> RemovalIndex::covering(PathView path) const {
   }
 }
 
-// The record of a directory does not say which files it has moved, so every possible route is followed. A name that the
-// file never had only costs the caller a stat(). If several routes reach the same name through the same last rename,
-// only the earliest route is continued, because it has not used up any of the later renames.
+// The record of a renamed directory does not say which files the directory contained. This function therefore follows
+// every sequence of renames (a Route) that could have moved the file. A name that the file never had only costs the
+// caller a stat(). If several routes reach the same name through the same last rename, only the earliest route is
+// continued, because it has not used up any of the later renames.
 FileTrace RemovalIndex::trace(PathView file) const {
   FileTrace trace;
   std::multimap<int64_t, Route> routes;  // by the time of their latest rename
@@ -161,8 +162,9 @@ Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
     latest_ns_ = std::max(latest_ns_ + 1, Clock::system().wall_ns());
     const int64_t now_ns = latest_ns_;
     if (series_ == 0) series_ = random_u64();
-    // If this mutation overlaps the paths of a running one, their order is unknown, so this record gets a series of its
-    // own. The overflow record also gets its own series, because it stands for many mutations at different times.
+    // Records with the same series number have a known order. If this mutation overlaps the paths of a running one,
+    // their order is unknown, so this record gets a series number of its own. So does the single record that stands for
+    // all further mutations once `own_` is full, because those happen at different times.
     const bool is_ordered = own_.size() < kMaxOwnRemovals && !overlaps_running(removal);
     name = fmt::format("{:016x}-{:016x}", now_ns, is_ordered ? series_ : random_u64());
     if (own_.size() >= kMaxOwnRemovals) {
@@ -249,7 +251,8 @@ Result<Removals> RemovalLog::read(const Context& ctx) const {
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!contents[i] && is_absence(contents[i].error().code)) continue;  // the record was deleted since the listing
     RAGFS_RETURN_IF_ERROR(contents[i]);
-    // Replace a damaged record by an empty one. That explains no copy, and its time of 0 lets a comparison delete it.
+    // Replace a damaged record by an empty one. An empty record justifies the removal of no copy, and its time of 0
+    // makes it look so old that the next full comparison deletes it.
     removals.emplace(paths[i].name(), Removal::decode(contents[i]->view()).value_or(Removal()));
   }
   return removals;
@@ -290,8 +293,8 @@ void RemovalLog::retire(const Context& ctx, const Removals& applied, ChangeSet u
   if (applied.empty()) return;
   const Result<Removals> all = read(ctx);
   if (!all) return;
-  // While a rename is not applied, keep the later records at its destination. RemovalIndex::trace() needs them to find
-  // out where the renamed files have gone.
+  // While the backup still lacks a rename, keep the later records of removals and renames at its destination.
+  // RemovalIndex::trace() needs them to find out where the renamed files have gone.
   const auto protect_destination = [&](const Removal& removal) {
     if (removal.moved_to) unfinished.add(*removal.moved_to, {.scope = ChangeScope::subtree});
   };

@@ -38,7 +38,8 @@ using Removals = std::map<std::string, Removal>;
 
 struct FileTrace {
   std::vector<Path> destinations = {};  // the paths to which the traced file may have been renamed
-  // True if no record removes the file. It must then exist at one of the destinations, or else it is lost.
+  // True if the traced file was only renamed, and no record shows a removal of it. It must then exist at one of the
+  // destinations, or else the primary has lost it.
   bool needs_arrival = true;
   int64_t latest_ns = 0;  // the start time of the latest mutation that may have moved or removed the file
   friend bool operator==(const FileTrace&, const FileTrace&) = default;
@@ -70,8 +71,8 @@ class RemovalLog {
   Result<std::string> begin(const Context& ctx, Removal removal);
   // Call this after the mutation has returned and its paths have been queued in the mirror.
   void end(const std::string& name);
-  // Makes the next record start a new series. Call this before end() if the mutation has failed: it may have left files
-  // at its path, so later records must not assume that it has succeeded.
+  // Ends the current series, which is the sequence of records whose order is known. Call this before end() if the
+  // mutation has failed: it may have left files at its path, so later records must not assume that it has succeeded.
   void end_series();
   // Deletes the record. Call this instead of end() if the mutation has failed without any effect.
   void cancel(const Context& ctx, const std::string& name);
@@ -83,9 +84,9 @@ class RemovalLog {
   // Returns the records of all processes whose mutations can be assumed to have ended, because the path is gone or the
   // record is over an hour old. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
-  // Deletes the records in `applied`. A record is kept if it overlaps a path in `unfinished`, or the destination of a
-  // rename that may be earlier and is not applied yet. Errors are ignored, because a later full comparison deletes the
-  // remaining records.
+  // Deletes the records in `applied`, whose changes the backup now has. Two kinds of records are kept: those that
+  // overlap a path in `unfinished`, and those that overlap the destination of a possibly earlier rename that the backup
+  // still lacks. Errors are ignored, because a later full comparison deletes the remaining records.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 
   // Forgets the records from before fork(), because the parent process deletes them.
@@ -94,7 +95,8 @@ class RemovalLog {
  private:
   struct OwnRecord {
     Removal removal;
-    size_t running = 1;  // the number of running mutations; only the overflow record can have several
+    // The number of running mutations that use this record. It exceeds 1 only for the record of `overflow_name_`.
+    size_t running = 1;
   };
 
   Path file_of(std::string_view name) const { return *Path::join(directory_, name); }
@@ -109,8 +111,10 @@ class RemovalLog {
   mutable Mutex mutex_;
   std::map<std::string, OwnRecord> own_ RAGFS_GUARDED_BY(mutex_);
   std::set<std::string> running_ RAGFS_GUARDED_BY(mutex_);  // the keys of `own_` whose mutations have not returned
-  uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;            // 0 if the next record begins a new one
-  int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;          // the time of this process's latest record
+  // The random number that marks this process's records as one ordered sequence. If it is 0, the next record begins a
+  // new sequence.
+  uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // the time of this process's latest record
   // The name of the overflow record. When `own_` is full, this one record for the whole tree stands for all further
   // mutations.
   std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);

@@ -40,7 +40,8 @@ class FolderSource final : public WalkSource {
 struct RestoreTask {
   CopyFolder folder;
   RestoredPath item;
-  TreeLease lease = {};       // the tree lock on an ancestor that was missing or empty
+  // The tree lock that the restore holds on a directory above this path, if that directory was missing or empty.
+  TreeLease lease = {};
   TreeLease own_lease = {};   // the tree lock that this task has taken on its own directory
   bool is_dropped = false;    // the task is skipped, because its parent could not be restored as a directory
   bool has_vanished = false;  // the copy was listed, but was gone when it was read
@@ -83,9 +84,9 @@ class Restorer {
 
   Result<void> run() {
     RAGFS_RETURN_IF_ERROR(folders_.open());
-    // A user who overwrites a single file wants other contents than it has now, but the mirror may already have copied
-    // the bad contents. So skip the copies that equal the file, and use an older one. Do not do this if the file equals
-    // a copy in the trash: we assume that an earlier run of the same command has already restored it.
+    // A user who restores a single file with `--overwrite` wants to replace its present contents, but the mirror may
+    // already have copied those bad contents. So skip the copies that equal the file, and use an older one. Do not do
+    // this if the file equals a copy in the trash: we assume that an earlier run of the command has restored it.
     wants_older_ = options_.overwrite && !options_.trash_since && !root_.is_root() && !is_restored_from_trash();
     const bool has_folders = trees_.backup || !folders_.initial_trash().empty();
     if (root_.is_root() && has_folders && is_empty(root_)) add_lease(root_, try_lock(root_));
@@ -111,8 +112,8 @@ class Restorer {
     RAGFS_RETURN_IF_ERROR(restore_in_order(folders_.current()));
     if (!options_.uses_trash) return {};
     RAGFS_RETURN_IF_ERROR(restore_from_present_trash());
-    // Read the trash once more if a mirror has pending retries. A successful retry moves a copy from the trash folder
-    // of its first attempt to a new folder, so the previous pass may have missed that copy.
+    // Read the trash once more if a mirror is retrying a failed removal or overwrite. A successful retry moves the copy
+    // from the trash folder of the first attempt to a new folder, so our previous pass may have missed that copy.
     return folders_.has_retries() ? restore_from_present_trash() : Result<void>();
   }
 
@@ -132,7 +133,7 @@ class Restorer {
   }
 
   Result<void> restore_folders(std::span<const CopyFolder> folders) {
-    std::vector<Result<FileInfo>> roots(folders.size());  // the copies of `root_`
+    std::vector<Result<FileInfo>> roots(folders.size());  // for each folder, its copy of the path to restore
     std::deque<FolderSource> sources;
     for (const CopyFolder& folder : folders) sources.emplace_back(*folder.store->tree.plain, ctx_);
     run_in_parallel(ctx_, concurrency_, folders.size(), [&](size_t i) {
@@ -177,8 +178,9 @@ class Restorer {
   Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info, WalkSource& listings) {
     if (!root_.is_root()) RAGFS_RETURN_IF_ERROR(add_if_selected(folder, root_, root_info));
     Result<void> walked = root_info.is_dir() ? add_subtree(folder, listings) : Result<void>();
-    // Finish the batch before the next folder if its result matters there. If the disk cannot tell two names apart, the
-    // name from the earlier folder must win. With `wants_older_`, an equal copy lets the next folder supply the file.
+    // Restore the queued paths before the next folder of copies is visited, if the result affects that folder. There
+    // are two such cases. If the primary's disk cannot tell two names apart, the name from the earlier folder must win.
+    // With `wants_older_`, a copy that equals the file is skipped, and the next folder must supply the file.
     const bool affects_next_folder = primary_names_.may_have_aliases() || (wants_older_ && !root_info.is_dir());
     if (affects_next_folder) restore_batch();
     return walked;
@@ -234,8 +236,8 @@ class Restorer {
     if (vanished != vanished_.end() && vanished->second.copy.kind == copy.kind) vanished_.erase(vanished);
     if (!has_parent(path)) return;
     if (const std::optional<Decided> earlier = decided(path)) {
-      // An earlier folder has supplied this path. If a file replaced a directory during the restore, or the reverse,
-      // only one of the two can be restored, so report the other one as `kept`.
+      // This path was already taken from an earlier folder of copies. If a file replaced a directory during the
+      // restore, or the reverse, only one of the two can be restored, so report the other one as `kept`.
       const bool is_other_kind = *earlier == (copy.is_dir() ? Decided::file : Decided::directory);
       if (is_other_kind && folders_.has_arrived(folder, path)) report_as(RestoreAction::kept, std::move(item));
       return;
@@ -272,7 +274,7 @@ class Restorer {
     }
     run_tasks(files);
     for (RestoreTask& task : tasks) task.lease.reset();
-    // Keep a single lock, because it usually covers the whole restore, and the later folders need it too.
+    // Release all tree locks but one. That lock usually covers the whole restore, so the later batches need it too.
     if (leases_.size() > 1) release_leases(/*keeps=*/tasks.back().item.path);
     for (const RestoreTask& task : tasks) {
       const RestoredPath& item = task.item;
@@ -299,8 +301,8 @@ class Restorer {
     run_in_parallel(ctx_, concurrency_, tasks.size(), [&](size_t i) {
       if (!tasks[i]->is_dropped) run(*tasks[i], tasks[i]->lease ? Lookup::skipped : Lookup::needed);
     });
-    // Retry the tasks that met an existing entry or a lock conflict, or lost their tree lock. A conflict may have been
-    // with the lock of a killed restore, and that lock may have expired by now.
+    // Retry the tasks that found their path already existing, met a lock conflict, or lost their tree lock. The
+    // conflicting lock may have belonged to a restore that was killed, and may have expired by now.
     std::erase_if(tasks, [](const RestoreTask* task) { return !task->has_raced() && !task->has_lost_lease(); });
     for (RestoreTask* const task : tasks) {
       if (!task->has_lost_lease()) continue;
@@ -383,8 +385,8 @@ class Restorer {
     return std::unexpected(info.error());
   }
 
-  // Whether the name of `item` is an alias in the primary, that is, it reaches an entry with another spelling. For a
-  // copy from the trash, that is normal after a rename. For a current copy, it is the error already_exists.
+  // Whether the primary's disk confuses the name of `item` with an existing entry of another spelling. For a copy from
+  // the trash, that is normal after a rename. For a current copy, the function fails with already_exists instead.
   Result<bool> is_superseded(const RestoredPath& item) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, primary_names_.find_alias(item.path));
     if (!alias || !item.folder.view().is_root()) return alias.has_value();
@@ -392,7 +394,8 @@ class Restorer {
                 "the primary cannot tell this name from another one in its directory; rename that one first");
   }
 
-  // Sets the mode. For a path that this restore has created, a refusal is ignored: the disk then stores no modes.
+  // Sets the permission bits of `target`. If this restore has created the path, an error that says that the disk does
+  // not support permission bits is ignored.
   Result<void> set_mode(PathView target, uint32_t mode, RestoreAction action) const {
     Result<void> changed = trees_.target.chmod(ctx_, target, mode);
     if (changed || action != RestoreAction::restored) return changed;
@@ -460,8 +463,9 @@ class Restorer {
     RAGFS_ASSIGN_OR_RETURN(DataSource content, ComparedTree(*store.tree.plain, digests_, "copy").open(ctx, stored));
     RAGFS_ASSIGN_OR_RETURN(const bool is_unencrypted, store.tree.lacks_encryption(ctx, stored, content.size));
     if (!is_unencrypted) return content;
-    // The copy is unencrypted. The mirror encrypts every copy, so accept it only if another program may have written
-    // it: the backup has no ownership record, or was taken over and the copy is older than that or is plain text.
+    // The copy is unencrypted, although the mirror encrypts every copy. Accept it only if another program may have
+    // written it. That is so if the backup has no ownership record. It is also so if the mirror took over existing
+    // data, and the copy either dates from before the takeover or is plain text.
     const BackupHeader& header = store.record.header;
     if (header == BackupHeader() || item.copy.mtime_ns < header.taken_over_at_ns) return content;
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
@@ -470,7 +474,8 @@ class Restorer {
                 "the copy has lost its encryption header; try --trash-since or another backup");
   }
 
-  // Like open_copy(), but sets `task.has_vanished` if the copy is gone, also between two parts of a large file.
+  // Like open_copy(), but sets `task.has_vanished` if the copy is gone. That includes a large file that vanishes while
+  // it is being read.
   Result<DataSource> open_listed_copy(const Context& ctx, RestoreTask& task) {
     Result<DataSource> content = open_copy(ctx, *task.folder.store, task.item);
     task.has_vanished = !content && is_gone(content.error());
@@ -525,14 +530,15 @@ class Restorer {
   CopyFolders folders_{ctx_, trees_, root_, options_, concurrency_};
   NameChecker primary_names_{ctx_, *trees_.primary.raw};
   DigestCache digests_;
-  // The paths that a folder has already supplied, by the hash of the path.
+  // The paths for which a copy has already been chosen, keyed by the hash of the path.
   std::unordered_map<uint64_t, Decided> decided_ = {{hash64("/"), Decided::directory}};
   // The copies that vanished after they were listed. Each is reported as an error unless it is found in the trash.
   std::map<Path, RestoredPath> vanished_;
   std::set<Path> denied_folders_;  // unreadable trash folders that have already been reported
   std::vector<RestoreTask> batch_;
   BatchSize batch_size_;
-  // The tree locks by directory: those of the current batch, and at most one from an earlier batch.
+  // The tree locks that the restore holds, keyed by directory: those of the current batch of paths, and at most one
+  // from an earlier batch.
   std::map<Path, TreeLease> leases_;
   // The modes to set at the end, for directories whose mode would have prevented restoring their entries.
   std::vector<std::pair<Path, uint32_t>> final_modes_;

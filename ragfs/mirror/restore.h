@@ -27,7 +27,7 @@ enum class RestoreAction : uint8_t {
   restored,     // the path was missing, and has been created
   overwritten,  // the contents or the mode differed, and have been replaced
   kept,         // the path differs from its copy, and was not overwritten
-  unrelated,    // the mirror did not write it, so a restore of the whole mount leaves it out
+  unrelated,    // the mirror did not write this path, so a restore of the whole mount leaves it out
   equal,
 };
 
@@ -45,7 +45,8 @@ using TreeLease = std::shared_ptr<const std::string>;
 struct RestoreTrees {
   FileSystem& target;  // the tree of all mounts, so that the writes take locks and reach the caches
   PathView mount;
-  StoredTree primary;  // has a trash of its own if it was once a backup
+  // The mount's own storage. It can supply copies too, because it still has a trash if it was once a backup.
+  StoredTree primary;
   std::optional<StoredTree> backup = {};
   // Locks a subtree of `target` if that is possible at once, and otherwise returns nullptr. Called from several
   // threads.

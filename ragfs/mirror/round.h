@@ -38,8 +38,8 @@ struct Round {
     unfinished.add(path, change);
     if (first_failure) first_failure = std::unexpected(error);
   }
-  // Queues `path` for the next round without a retry pause, because it has changed during this round. The removal
-  // records that overlap the path are kept until then.
+  // Queues `path` for the mirror's next pass without a retry pause, because it has changed during this pass. The
+  // records of removals and renames that overlap the path are not deleted until then.
   void repeat(PathView path, Change change) {
     unfinished.add(path, change);
     enqueue(path, change);

@@ -21,8 +21,8 @@ struct StoredTree {
     return stored.size == plain_bytes;
   }
 
-  std::shared_ptr<FileSystem> raw;    // the stored bytes
-  std::shared_ptr<FileSystem> plain;  // their plaintext
+  std::shared_ptr<FileSystem> raw;    // reads and writes the bytes as they are stored
+  std::shared_ptr<FileSystem> plain;  // reads and writes the same files as plaintext
   bool is_encrypted = false;
 };
 

@@ -70,7 +70,8 @@ bool Trash::is_too_long(PathView path) const {
 
 Path Trash::place_of(PathView path) const {
   if (!is_too_long(path)) return Path(path);
-  // Keep the account's directory in the substitute path, because decrypting the file needs the key of that account.
+  // The path is too long for the trash, so replace it by a hash. Keep its first component, the account's directory,
+  // because decrypting the file needs the key of that account.
   const std::string_view account = path.parent().text().substr(0, path.parent().prefix_bytes(1));
   return *Path::parse(fmt::format("{}/long-path-{:016x}", account, hash64(path.text())));
 }
@@ -98,8 +99,8 @@ Result<void> Trash::discard(PathView path, const std::function<Result<void>(cons
     return done;
   }
   attributes_.set_retry_folder(path, std::nullopt);
-  // After a successful retry, move the copy to the current folder, so that its retention starts now. An error is
-  // ignored, because the earlier folder then still has the copy.
+  // After a successful retry, move the saved copy from the first attempt's trash folder to the current one, so that its
+  // retention period starts now. An error is ignored, because the earlier folder then still has the copy.
   if (folder != folder_) (void)move_to_current_folder(folder, path);
   return {};
 }
@@ -114,8 +115,8 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
   if (old->size != current.size) return false;
-  // In an object store, a kept copy that is newer than the current object was made from that object, because only the
-  // store itself sets modification times. Relying on this saves two downloads at each retry.
+  // In an object store, only the store itself sets modification times. If the copy in the trash is newer than the
+  // current object, it was therefore made from that object. Relying on this saves two downloads at each retry.
   if (!raw_.traits().guarantees.stores_attributes && current.mtime_ns < old->mtime_ns) return true;
   DigestCache digests;
   const ComparedTree tree(raw_, digests, "backup");
@@ -132,8 +133,8 @@ Result<void> Trash::move_to_current_folder(const Path& folder, PathView path) co
 
 Result<Path> Trash::keep_copy(const Path& folder, PathView path, uint32_t mode) const {
   RAGFS_ASSIGN_OR_RETURN(Path kept, prepare(folder, path));
-  // Do not copy the file again if an earlier attempt has kept it. In a bucket with versioning, each copy takes more
-  // space, even if it goes to the same key.
+  // Do not copy the file again if an earlier attempt has already saved it in this trash folder. In a bucket with
+  // versioning, each copy takes more space, even if it goes to the same key.
   if (folder != folder_ && raw_.exists(ctx_, kept).value_or(false)) return kept;
   RAGFS_RETURN_IF_ERROR(raw_.copy(ctx_, path, kept));
   if (stores_modes(raw_)) (void)raw_.chmod(ctx_, kept, mode & kCopiedModeBits);
@@ -167,9 +168,10 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
     const bool was_kept = attributes_.retry_folder(path).has_value() && raw_.exists(ctx_, kept).value_or(true);
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, info.mode));
     Result<void> written = write();
-    // If an earlier attempt has kept the copy, never erase it, because that attempt's write may still be applied.
+    // If an earlier attempt has saved the old contents in the trash, never erase them, because that attempt's write may
+    // still take effect.
     if (was_kept) return written;
-    // If the write has certainly changed nothing, erase the kept copy, because a full backup needs the space.
+    // If the write has certainly changed nothing, erase the copy in the trash, because the backup may be out of space.
     if (!written && is_intact(path, info, written.error())) (void)erase(kept);
     return written;
   });
@@ -177,8 +179,8 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
 
 Result<void> Trash::move_file(const Path& folder, PathView path) const {
   if (!raw_.traits().guarantees.atomic_mutations) {
-    // Copy and then erase, so that the Permission is checked again between the two steps. An object store needs both
-    // steps for a move anyway, and the copy can take longer than the mirror's lease lasts.
+    // Move the file by copying and then erasing it, so that the mirror's lease is checked again between the two steps.
+    // An object store needs both steps for a move anyway, and the copy can take longer than the lease lasts.
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, kDefaultFileMode));
     return erase(path);
   }
@@ -231,12 +233,12 @@ Result<std::vector<Path>> Trash::select_expired(std::vector<Path> days) const {
   const auto is_kept = [&](const Path& day) { return calendar.age_days(day, today) <= retention_days_; };
   if (calendar.has_date(today) && std::ranges::all_of(days, is_kept)) return std::vector<Path>();
 
-  // Count the folders of each day, so that a new folder restarts the day's age. A host whose clock is behind adds new
-  // folders to an old day, and those must not expire early.
+  // The trash has one directory for each date. Count the folders in each, so that a new folder resets that directory's
+  // age. A host whose clock is behind adds new folders under an old date, and those must not expire early.
   std::vector<TrashCalendar::Day> seen;
   for (const Path& day : days) {
     const Result<std::vector<Path>> folders = list_subdirectories(ctx_, raw_, day);
-    if (!folders && folders.error().code == ErrorCode::permission_denied) continue;  // another user's day
+    if (!folders && folders.error().code == ErrorCode::permission_denied) continue;  // another user owns it
     RAGFS_RETURN_IF_ERROR(folders);
     seen.push_back({day, folders->size()});
   }
@@ -261,7 +263,8 @@ Result<size_t> Trash::expire() const {
     RAGFS_RETURN_IF_ERROR(may_change_());
     const Result<void> removed = raw_.remove_all(ctx_, day);
     if (!removed && !is_absence(removed.error().code)) {
-      // Continue, so that a day that cannot be erased, such as another user's, does not keep later days from expiring.
+      // Continue with the later dates, so that they expire even if one date's directory, such as another user's, cannot
+      // be erased.
       failure = removed;
       continue;
     }

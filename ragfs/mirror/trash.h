@@ -19,7 +19,7 @@ namespace ragfs {
 
 class Trash {
  public:
-  // Called before each change to the storage. An error prevents the change.
+  // A check that the Trash calls before each change to the backup. If it returns an error, the change is not made.
   using Permission = std::function<Result<void>()>;
 
   // Borrows `ctx`, `raw` and `attributes`. `raw` accesses the backup's stored bytes, without decryption.
@@ -33,12 +33,12 @@ class Trash {
     begin_batch();
   }
 
-  // Chooses a new folder for the next batch. A folder has room for only one version of each path, so a batch must not
-  // remove or overwrite the same path twice.
+  // Chooses a new trash folder for the mirror's next batch of changes. A folder has room for only one version of each
+  // path, so a batch must not remove or overwrite the same path twice.
   void begin_batch();
   const Path& folder() const { return folder_; }
 
-  // All methods below fail with the errors of the storage and of the Permission.
+  // All methods below pass on the errors of the backup's storage and of the `may_change` callback.
 
   Result<void> remove_file(PathView path) const;
   // Errors: directory_not_empty.
@@ -48,13 +48,14 @@ class Trash {
   Result<void> overwrite_file(PathView path, const FileInfo& info, const std::function<Result<void>()>& write) const;
   // Whether `folder`, which is one of list_trash_folders(), has a copy of `path`.
   Result<bool> has_copy(const Path& folder, PathView path) const;
-  // Erases the days whose retention has ended, and returns their number.
+  // Erases the trash's date directories whose retention period has ended, and returns their number.
   Result<size_t> expire() const;
 
  private:
   // Calls `step` with the trash folder in which to keep `path`. If `step` fails, records that folder for the retry.
   Result<void> discard(PathView path, const std::function<Result<void>(const Path& folder)>& step) const;
-  // Records today's date in the TrashCalendar, and returns those of `days` whose retention has ended.
+  // Returns those of the trash's date directories `days` whose retention period has ended. Also records today's date in
+  // the TrashCalendar, which measures their age.
   Result<std::vector<Path>> select_expired(std::vector<Path> days) const;
   // Whether a retry may use `folder` again. It may not if `folder` already holds a different version of `path`.
   Result<bool> is_reusable(const Path& folder, PathView path) const;
@@ -82,7 +83,8 @@ class Trash {
   Path folder_;
 };
 
-// Returns the folder of each batch, oldest first. Errors: those of the storage.
+// Returns all folders of the trash, oldest first. Each holds the copies that one batch of the mirror has removed or
+// replaced. Errors: those of the storage.
 Result<std::vector<Path>> list_trash_folders(const Context& ctx, FileSystem& raw);
 
 // Runs Trash::expire() on storage for which the caller holds no BackupLease. If `retention_days` is 0, it erases all of

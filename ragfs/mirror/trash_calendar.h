@@ -23,20 +23,23 @@ class TrashCalendar {
     size_t folders = 0;
   };
 
-  // Returns an empty calendar if `bytes` is damaged. That is safe, because it only keeps the trash for longer.
+  // Returns an empty calendar if `bytes` is damaged. That is safe: all ages restart at zero, so the trash only stays
+  // longer.
   static TrashCalendar decode(std::string_view bytes);
   std::string encode() const;
 
   bool has_date(std::string_view date) const;
-  // Records that the trash consists of `days` on `date`.
+  // Records that on `date`, the trash had the date directories `days`.
   void observe(std::span<const Day> days, std::string_view date);
-  // Returns the age of `day` in days. It takes the dates up to `today` on which `day` was seen unchanged, and adds up
-  // the intervals between them. The two longest intervals count as only one day each, because one may come from a clock
-  // that was behind, and the other from a clock that is ahead.
+  // Returns the age in days of `day`, which is the trash's directory for one date. It takes the dates up to `today` on
+  // which that directory was seen unchanged, and adds up the intervals between them. The two longest intervals count as
+  // only one day each, because one may come from a clock that was behind, and the other from a clock that is ahead.
   int64_t age_days(PathView day, std::string_view today) const;
 
  private:
-  std::vector<std::string> entries_;  // "/.ragfs-trash/DATE/FOLDERS" or "DATE"
+  // In the order of observation. "/.ragfs-trash/DATE/N" says that this directory was first seen with N folders, and
+  // "DATE" alone says that a comparison ran on that date.
+  std::vector<std::string> entries_;
 };
 
 }  // namespace ragfs

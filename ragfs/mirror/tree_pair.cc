@@ -64,7 +64,7 @@ Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) 
 }
 
 Result<bool> TreePair::hides_originals(PathView dir) const {
-  // Try several copies, because the originals of the first ones may really have been removed.
+  // Look up the files of several copies in the primary, because the first few files may really have been removed.
   constexpr int kMaxSamples = 16;
   if (!source.fs().traits().has_prefix_directories()) return false;
   int samples = 0;
@@ -117,8 +117,8 @@ Result<std::vector<FileInfo>> TreePair::copies_reached_by(PathView alias) const 
     std::erase_if(entries, [&](const FileInfo& entry) { return entry.name != stored->view().name(); });
     return entries;
   }
-  // The alias differs in more than case, and we do not know how the disk matches names. Identify the entry by its kind,
-  // time and contents. Inode numbers do not help, because FUSE gives each spelling its own.
+  // The name differs from the stored one in more than case, and we do not know how the disk matches names. Identify the
+  // stored entry by its kind, time and contents. Inode numbers do not help, because FUSE gives each spelling its own.
   RAGFS_ASSIGN_OR_RETURN(const FileInfo reached, copies.raw->stat(ctx, alias));
   std::erase_if(entries, [&](const FileInfo& entry) {
     const Result<Path> path = Path::join(alias.parent(), entry.name);
@@ -129,14 +129,15 @@ Result<std::vector<FileInfo>> TreePair::copies_reached_by(PathView alias) const 
 }
 
 Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathView path) const {
-  // Check for an alias first, so that no path below an alias is looked up. The kernel may have cached a removed
-  // directory under the alias, and a lookup in that directory makes exfat-fuse abort.
+  // First check whether the disk confuses a component of the path with another spelling, and look up nothing below such
+  // a component. The kernel may have cached a removed directory under that name, and a lookup in that directory makes
+  // exfat-fuse abort.
   NameChecker& names = &tree == &source ? source_names : target_names;
   const Result<std::optional<PathView>> alias = names.find_alias(path);
   if (alias && *alias) return std::optional<FileInfo>();
   RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, stat_without_symlinks(ctx, tree.fs(), path));
   if (!info || info->kind == FileKind::other) return info;
-  // Check for an alias again, because an entry with another spelling may have been created since the first check.
+  // Check the spelling again, because an entry with another spelling may have been created since the first check.
   RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> new_alias, names.find_alias(path));
   if (new_alias) info.reset();
   return info;

@@ -27,28 +27,31 @@ struct MirrorCounters {
 
 using FileSink = std::function<void(uint64_t bytes)>;
 
-// Borrows everything but `copies` and `on_compared`.
+// The struct owns `copies` and `on_compared`. Its reference members are borrowed, and must outlive it.
 struct TreePair {
   // Calls compare_trees() for `root`, but skips the paths that are never copied (PrimaryStore::is_excluded()).
   Result<void> compare(PathView root, CompareOptions options, const CompareVisitor& visit) const;
   Concurrency concurrency() const;
-  // Whether the backup has an owned file at or below `root`.
+  // Whether the backup has a file at or below `root` that the mirror owns, according to `record`.
   Result<bool> has_copies(const OwnershipRecord& record, PathView root) const;
-  // `dir` is a file in the primary and a directory in the backup. Returns whether the primary still has originals below
-  // `dir`. That is possible in an object store, where a file can hide a directory of the same name from listings.
+  // Returns whether the primary still has files below `dir`, although it lists `dir` as a file and only the backup has
+  // a directory there. That is possible in an object store, where a file can hide a directory of the same name.
   Result<bool> hides_originals(PathView dir) const;
-  // Whether the primary has every owned file of the backup, with the same contents. Compares both trees.
+  // Whether every file that the mirror owns in the backup also exists in the primary, with the same contents. This
+  // compares both trees.
   Result<bool> primary_has_all_copies(const OwnershipRecord& record) const;
-  // Whether a restore of the copy would produce the mode that the original has now. `item` must exist on both sides.
+  // Whether a restore of the copy would produce the permission bits that the primary's file has now. `item` must exist
+  // in both trees.
   bool has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const;
-  // Like stat(), but returns nullopt for a missing path or an alias, and FileKind::other for a path with a symlink.
+  // Like stat(), but returns nullopt if the path is missing, or if the disk finds only an entry with another spelling.
+  // A path that contains a symlink is returned as FileKind::other.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
   // Calls find() in the primary. Symlinks, special files and paths that the primary cannot store count as missing.
   Result<std::optional<FileInfo>> find_original(PathView path) const;
   // Calls find() in the backup. A path that the backup cannot store counts as missing.
   Result<std::optional<FileInfo>> find_copy(PathView path) const;
-  // Returns the listed entries of the backup that a lookup of `alias` may reach (see name_checker.h). There is usually
-  // one, and none if only the kernel's cache still has the alias.
+  // Returns the entries that the backup's disk may confuse with the name `alias`, such as "Notes" for "notes". There is
+  // usually one. There is none if the entry was removed, and only the kernel's cache still finds it.
   Result<std::vector<FileInfo>> copies_reached_by(PathView alias) const;
 
   const Context& ctx;
