@@ -138,8 +138,8 @@ std::optional<Path> AttributeTable::retry_folder(PathView path) const {
 
 void AttributeTable::set_retry_folder(PathView path, const std::optional<Path>& folder) {
   const auto key_of = [&](const Path& used) { return *Path::parse(retry_key_of(path) + used.text()); };
-  // Clear the trash folders that were recorded for this path before. There can be several, because concurrent mirrors
-  // may each have recorded their own.
+  // Clear the trash folders that were recorded for this path before. There can be several, because concurrent tasks or
+  // processes may each have recorded their own.
   while (const std::optional<Path> old = retry_folder(path)) set(key_of(*old), {});
   if (folder) set(key_of(*folder), {.mode = 0});
 }

@@ -204,7 +204,7 @@ Result<void> BackupLease::pair() {
     if (record.header == judged) record.header = paired;
     return {};
   }));
-  // Check the stored header again, because another process may have made itself the backup's primary before us.
+  // Check the stored header again, because another process may have assigned a primary to the backup before us.
   return renew();
 }
 

@@ -53,11 +53,11 @@ class BackupLease {
   // All methods fail with invalid_operation if the backup refuses this primary. They also pass on the errors of the
   // primary's and the backup's storage.
 
-  // Checks that the backup accepts this mount as its primary, or has no primary yet. Writes nothing.
+  // Checks that the backup accepts this mount as its primary, or is used for the first time. Writes nothing.
   Result<void> check();
   // If the backup has data but no ownership record, prevents this primary from using the backup until an operator runs
-  // `take-over`. The reason is that OpenViking's own module may still be using such a backup. Writes only to the
-  // primary.
+  // `take-over` or uses `--force`. The reason is that OpenViking's own module may still be using such a backup. Writes
+  // only to the primary.
   Result<void> forbid_claim();
   // Like check(), but also makes this mount the backup's current primary if necessary and `authority` allows it.
   Result<void> acquire(Authority authority);

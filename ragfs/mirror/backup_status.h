@@ -41,7 +41,7 @@ std::string describe_hold(uint64_t held_files);
 enum class BackupProblem : uint8_t {
   missing,    // only the primary has the file or directory
   different,  // the contents differ, or one side has a file and the other a directory
-  surplus,    // only the backup has the path, and it is not another program's data
+  surplus,    // only the backup has the path, and the ownership record allows the mirror to remove it
   mode,       // a restore would give the path other permissions than it has in the primary
 };
 

@@ -71,7 +71,7 @@ class ChangeSet {
     return false;
   }
 
-  // Moves the changes out of this set whose paths overlap no path of `other`, and returns them as a new set.
+  // Returns the changes whose paths overlap no path of `other`, and removes them from this set.
   ChangeSet extract_unrelated(const ChangeSet& other) {
     if (other.empty()) return std::exchange(*this, {});
     ChangeSet unrelated;

@@ -103,9 +103,8 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
     if (!task.repeat) continue;
     // Queue the path again, because the primary's file changed during the copy. Round::repeat() also keeps the records
     // of earlier removals of this path, whereas enqueue() lets them be deleted. A directory in the backup needs those
-    // records, because they may justify removing the copies below it. For a file, they are outdated, because the file
-    // has existed after those removals. Keeping them would make a later loss of the file look like a deliberate
-    // removal.
+    // records, because they may justify removing the copies below it. For a file, the records are outdated, because it
+    // has existed after those removals. Keeping them would make a later loss of the file look deliberate.
     if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
       round_.repeat(task.path, *task.repeat);
     } else {
@@ -274,8 +273,8 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const Original& opened) const 
   if (!record.owns(task.path)) return not_owned(record.boundary(task.path));
   if (task.copy && task.copy->kind == FileKind::other) return not_owned(task.path);
 
-  // The backup shares this path's parent directory with another program. Create that directory again, in case the other
-  // program has removed it.
+  // In the backup, the mirror shares this path's parent directory with another program. Create that directory again, in
+  // case the other program has removed it.
   if (!task.copy && task.path.view().depth() > 1 && record.boundary(task.path) == task.path.view()) {
     RAGFS_RETURN_IF_ERROR(round_.lease.renew());
     RAGFS_RETURN_IF_ERROR(trees_.target.fs().ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
@@ -358,9 +357,9 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
 Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const {
   if (!task.copy) return true;
   if (task.change.cause == ChangeCause::written) {
-    // If the backup is on hold after a large loss of files, save a copy from before the hold in the trash. An
-    // application may create its lost files again, and these writes must not destroy the only copies of the lost
-    // contents.
+    // If the backup is on hold after a large loss of files, a copy that is older than the hold must go to the trash
+    // before it is overwritten. An application may create its lost files again, and these writes must not destroy the
+    // only copies of the lost contents.
     return task.copy->mtime_ns >= round_.record().header.held_at_ns;
   }
   if (task.change.cause != ChangeCause::appended || content.size <= task.copy->size) return false;
@@ -376,8 +375,8 @@ Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSou
 
 Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
   if (round_.attributes.get(task.path).is_plaintext) return {};
-  // Another program wrote this copy before the mirror took over the backup, so the attribute table does not say whether
-  // the primary's file was encrypted. Accept the new contents if they are plain text.
+  // If another program wrote this copy before the mirror took over the backup, the attribute table does not say whether
+  // the primary's file was encrypted. In that case, accept the new contents if they are plain text.
   if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
     if (is_plain_text(bytes.view())) return {};

@@ -95,7 +95,8 @@ class Copier {
   Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
   Result<void> write(const CopyTask& task, const DataSource& content) const;
   Result<void> store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const;
-  // Gives the copy the permission bits of the primary's file as far as possible, and returns the copy's new attributes.
+  // Gives the copy the permission bits of the primary's file as far as possible, and returns the kind and the
+  // permission bits that the copy then has.
   Result<FileInfo> apply_mode(PathView path, const FileInfo& original) const;
 
   Round& round_;

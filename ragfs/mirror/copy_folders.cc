@@ -100,9 +100,9 @@ std::vector<CopyFolder> CopyFolders::current() const {
 }
 
 Result<std::vector<CopyFolder>> CopyFolders::list_trash_again() {
-  // Read the attribute table before listing the trash. When a mirror retries a failed removal or overwrite, it moves
-  // the copy from one trash folder to another. If the table shows no pending retry, all such moves have finished, so
-  // the listing cannot miss a copy.
+  // Read the attribute table before listing the trash. When a mirror successfully retries a failed removal or
+  // overwrite, it moves the copy from one trash folder to another. If the table shows no pending retry, all such moves
+  // have finished, so the listing cannot miss a copy.
   AttributeTable& attributes = stores_.back().attributes;
   RAGFS_RETURN_IF_ERROR(attributes.load());
   if (attributes.has_retry_folders()) has_retries_ = true;

@@ -79,7 +79,7 @@ class CopyFolders {
   // Looks up the copy of `path` in `folder`. Also fails with not_found if `path` is reserved for RAGFS's own use, or if
   // the disk finds only an entry with another spelling.
   Result<FileInfo> stat(const CopyFolder& folder, PathView path) const;
-  // Returns the permission bits that the primary's file had when `copy` was made.
+  // Returns the permission bits to restore with `copy`: those that the mirror last saw on the primary's file.
   uint32_t mode_of(const CopyFolder& folder, PathView path, const FileInfo& copy) const;
 
  private:
@@ -89,7 +89,7 @@ class CopyFolders {
   Result<void> remember_entries(std::span<const CopyFolder> folders);
   // Lists the part of `folder` that is being restored (`root_` and below), and returns the hash of each stored path.
   Result<std::vector<uint64_t>> list_entries(const CopyFolder& folder) const;
-  // Whether the backup's current copy of `path` differs from `copy`, which is in the trash folder `folder`.
+  // Whether `path` has a current copy that differs from `copy`, its version in the trash folder `folder`.
   bool has_other_version(const CopyFolder& folder, PathView path, const FileInfo& copy) const;
 
   const Context& ctx_;

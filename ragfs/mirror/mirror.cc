@@ -16,19 +16,20 @@
 namespace ragfs {
 namespace {
 
-// A change waits this long before it is copied. Several changes are then copied in one pass and share its fixed
-// requests, and most writers do not have to wake a thread.
+// A change waits this long before it is copied. Several changes then share the requests that every pass of the mirror
+// needs, and most writers do not have to wake a thread.
 constexpr int64_t kGatherMs = 200;
 // Once a pass of the copying task has run this long, a second ("auxiliary") task starts to copy the newer changes.
 constexpr int64_t kLongRoundMs = 1'000;
 constexpr int64_t kOperatorPollMs = 2'000;
 constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
-// When a CLI command exits, it waits for its copies until they have made no progress for this long. The limit is high
-// because no progress is reported while a large directory is listed.
+// When a short CLI command (not `serve` or `mount`) exits, it waits for its changes to be copied, and gives up after
+// this long without progress. The limit is high because no progress is reported while a large directory is listed.
 constexpr int64_t kCommandStallMs = 60'000;
-// When a CLI command exits, it extends its wait for at most this many passes of the copying task. Without the limit, a
-// file that another process keeps writing would be queued again forever.
+// When a short CLI command (not `serve` or `mount`) exits, it extends its wait for at most this many passes of the
+// copying task. Without the limit, it could wait forever, because a file that another process keeps writing is queued
+// again in every pass.
 constexpr uint64_t kMaxCommandRounds = 8;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
@@ -140,9 +141,8 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
   RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;
-  // The backup has no backend_meta.json yet, so it is new. Acquire the lease before writing the backup's first files.
-  // If the backup's disk is merely not mounted, the lease is refused, and nothing is written into the empty mount
-  // point.
+  // The backup has no backend_meta.json, so it seems to be new. Acquire the lease before writing any file there. If the
+  // backup's disk is merely not mounted, the lease is refused, and nothing is written into the empty mount point.
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
   RAGFS_RETURN_IF_ERROR(BackupLease(trees).acquire(authority));
   RAGFS_RETURN_IF_ERROR(mark_incomplete(ctx, *opened.tree.raw));
@@ -189,8 +189,8 @@ void Mirror::record_hold(const OwnershipRecord& record) {
   }
   if (held_files == 0) return log(LogLevel::info, "backup_released", "an operator has ended the hold");
   log(LogLevel::warn, "backup_held", describe_hold(held_files));
-  // Make the comparing task poll the backup. This process then notices when an operator ends the hold, the state in
-  // which the backup keeps the copies of a large loss of files.
+  // The backup is on hold after a large loss of files. Make the comparing task poll the backup, so that this process
+  // notices when an operator ends the hold.
   (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));
 }
 
@@ -212,7 +212,7 @@ Result<void> Mirror::compare_until_settled(const Round& round, Reading reading) 
   for (int passes = 1;; ++passes) {
     ChangeSet remaining;
     const auto enqueue = [&](PathView path, Change change) {
-      // Do not compare a file again if it is still being written; queue it for the background copying task instead. A
+      // Do not start another pass for a file that is still being written; queue it for the background copying task. A
       // growing log file would differ in every pass, and each pass would put another copy of it into the trash.
       if (change.cause == ChangeCause::appended) return round.enqueue(path, change);
       remaining.add(path, change);
@@ -289,7 +289,7 @@ Result<StoredTree> Mirror::open_decrypted(const Context& ctx, OnOutage on_outage
 
 bool Mirror::begin_restore(const Context& ctx) {
   restoring_ = Restoring::other_tree;
-  // If the backup is down, return false, so that the files that the restore writes are not queued for copying. If this
+  // If the backup is down, `restoring_` stays `other_tree`, so the restored files are not queued for copying. If this
   // mount is the backup's primary, its next full comparison copies them.
   const Result<BackupStore::Opened> opened = open_stores(ctx, OnOutage::wait);
   if (!opened) return false;
@@ -338,8 +338,9 @@ Deadline Mirror::copy_changes() {
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
   outstanding.merge(retry_.failed);
-  // A new backup has an "incomplete" marker, which the first full comparison removes. A CLI command runs no such
-  // comparison. If the command has created the backup, it therefore checks at its exit whether the backup is complete.
+  // A new backup has an "incomplete" marker, which the first full comparison removes. A short CLI command (not `serve`
+  // or `mount`) runs no background comparison. If the command has created the backup, it therefore checks at its exit
+  // whether the backup is complete.
   const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};

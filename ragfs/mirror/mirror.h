@@ -70,8 +70,9 @@ class Mirror {
 
   // Reads the primary and the backup completely, and reports their differences to `sinks`. Changes nothing.
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
-  // Like verify(), but also repairs the differences. With `force`, it also makes this mount the backup's primary, and
-  // removes the copies of files that the primary has lost (Authority::forcing). Errors: those of check().
+  // Like verify(), but also repairs the differences. With `force`, it also makes this mount the backup's primary,
+  // removes the copies of files that the primary has lost, and overwrites files that the mirror did not write.
+  // Errors: those of check().
   Result<void> synchronize(const Context& ctx, bool force = false, const FileSink& on_file = {});
   // Makes this mount the backup's primary, if the mount has every file that the backup has a copy of. It compares the
   // trees twice, and calls `on_file` for the files of both comparisons. Errors: those of check().
@@ -89,9 +90,9 @@ class Mirror {
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Stops the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a
-  // backup fails, makes no progress for 5 s, or needs more than 60 s. A CLI command keeps waiting while it makes
-  // progress, for up to eight passes of the copying task, because there may be no later process that would copy its
-  // changes. Changes that are made after close() are still copied.
+  // backup fails, makes no progress for 5 s, or needs more than 60 s. A short CLI command (not `serve` or `mount`)
+  // keeps waiting while it makes progress, for up to eight passes of the copying task, because there may be no later
+  // process that would copy its changes. Changes that are made after close() are still copied.
   // `on_progress` receives the number of files that were copied or removed since its last call.
   static void close(std::span<const std::shared_ptr<Mirror>> mirrors,
                     const std::function<void(uint64_t files)>& on_progress = {});
@@ -119,7 +120,7 @@ class Mirror {
     ChangeSet queued;
     TaskState copying;
     TaskState comparing;
-    // The changes that the copying task is working on now, including those that have failed earlier.
+    // The changes that the copying task is working on now, plus its failed changes that still need a retry.
     ChangeSet taken;
     // The changes that the auxiliary task is copying now. Empty while that task is idle.
     ChangeSet taken_by_auxiliary;
@@ -159,8 +160,8 @@ class Mirror {
                         const FileSink& on_compared = {});
   Result<StoredTree> open_for_round(const Context& ctx, Authority authority);
   Result<void> compare_trees(Round& round, Reading reading);
-  // Repeats the full comparison under the lease of `round`, until it leaves no further work or has run kMaxRepairPasses
-  // times. Returns the result of the last comparison.
+  // Repeats the full comparison under the lease of `round`, until it leaves no further work, fails as a whole, or has
+  // run kMaxRepairPasses times. Returns the result of the last comparison.
   Result<void> compare_until_settled(const Round& round, Reading reading);
   Result<void> repair(const Context& ctx, Authority authority, Reading reading, const FileSink& on_file = {});
   // Applies `changes` to the backup, and leaves only the failed paths in `changes`. Then deletes the removal records in
@@ -201,7 +202,7 @@ class Mirror {
   std::atomic<uint64_t> compared_paths_{0};  // the number of paths in the last complete comparison
   std::atomic<Restoring> restoring_{Restoring::no};
   std::atomic<bool> has_begun_backup_{false};  // this process has initialized a new backup
-  // True after a warning was logged that some local users can read the backup but not the primary.
+  // True while some local users can read the backup but not the primary, so that the warning is logged only once.
   std::atomic<bool> is_exposed_{false};
   std::atomic<bool> is_inherited_{false};  // true in a child of fork(), until its first change
   mutable Mutex mutex_;

@@ -18,14 +18,14 @@ class Ownership {
   explicit Ownership(Round& round)
       : trees_(round.trees), lease_(round.lease), force_(round.authority == Authority::forcing) {}
 
-  // Records that the mirror owns each of `paths` that exists in the primary, unless the backup has another program's
-  // data at that path.
+  // Records that the mirror owns each of `paths` that exists in the primary, unless the backup already has different
+  // data there that the mirror did not write.
   // Errors: invalid_operation if the backup belongs to another primary; those of the primary's and the backup's
   // storage.
   Result<void> claim(std::span<const PathView> paths);
   // Like claim(), for the entries of the root directory.
   Result<void> claim_all();
-  // Removes the paths from the ownership record that no longer exist in either the primary or the backup.
+  // Removes each owned path from the ownership record if it exists in neither the primary nor the backup.
   Result<void> release_unused();
 
  private:

@@ -61,11 +61,11 @@ class OwnershipRecord {
   // Returns the prefix of `path` that decides whether the mirror owns `path`. That is the longest prefix whose parent
   // is a directory that the mirror shares with other programs. If the record has no rule for it, `path` is not owned.
   PathView boundary(PathView path) const;
-  // Returns the roots of the subtrees below `dir` that the mirror owns.
+  // Returns the paths below `dir` that the record lists as owned. The mirror owns the whole subtree of each.
   std::vector<Path> owned_roots(PathView dir = {}) const;
 
-  // Record `path` as owned by the mirror, as not owned, or as a directory that is shared with other programs. Both
-  // methods replace all rules at and below `path`. They do nothing unless the parent of `path` is shared.
+  // These methods record `path` as owned by the mirror, as not owned, or as a directory that is shared with other
+  // programs. Both replace all rules at and below `path`. They do nothing unless the parent of `path` is shared.
   void set_owned(PathView path, bool owned);
   void set_shared(PathView path);
 

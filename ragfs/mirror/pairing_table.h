@@ -19,7 +19,7 @@ class PairingTable {
   static Result<PairingTable> decode(std::string_view bytes);
   std::string encode() const;
 
-  // Whether this primary has ever been copied to a backup with this configured name, in whichever storage.
+  // Whether the primary's list of backups has an entry with this configured name, whichever storage that backup used.
   bool has_name(std::string_view name) const;
   // Returns the counter with which a rollback of the primary is detected (backup_lease.h), or 0 for an unknown backup.
   uint64_t generation(uint64_t backup_id) const;

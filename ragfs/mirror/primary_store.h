@@ -41,7 +41,7 @@ class PrimaryStore {
   Result<std::optional<uint64_t>> read_id(const Context& ctx) const;
   Result<uint64_t> read_or_create_id(const Context& ctx) const;
 
-  // Read and update the primary's list of its backups. Both methods treat a missing or damaged list as empty. The
+  // These methods read and update the primary's list of its backups. Both treat a missing or damaged list as empty. The
   // existing backups then refuse this primary, because it looks like an older snapshot.
   // Errors: those of the storage and of `edit`.
   Result<PairingTable> read_pairings(const Context& ctx) const;

@@ -51,7 +51,8 @@ bool may_keep_group(const struct stat& status, const std::string& copy, const st
 
 // Whether the permission bits of the backup's root, `copy`, must not be restricted. This applies to a sticky directory
 // such as /tmp. It also applies if the mirror runs as a user who is neither root nor the owner of `copy`, because that
-// user would be locked out. The owner of the backup's ownership record file shows which user runs the mirror.
+// user would be locked out if a command run by root restricted the bits. The owner of the backup's ownership record
+// file shows which user runs the mirror.
 bool is_needed_by_others(const struct stat& status, const std::string& copy) {
   if ((status.st_mode & S_ISVTX) != 0) return true;
   struct stat record{};

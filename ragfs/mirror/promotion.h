@@ -11,7 +11,7 @@
 
 namespace ragfs {
 
-// If `raw` is a backup, marks it as a primary, and waits until its old mirrors can no longer change it
+// If `raw` is a backup, marks it as promoted to a primary, and waits until its old mirrors can no longer change it
 // (backup_lease.h). Errors: those of the storage; timeout.
 Result<void> promote(const Context& ctx, FileSystem& raw);
 

@@ -37,11 +37,11 @@ void Pruner::note_vanished(const CopyTask& task) {
   }
 }
 
-// Finds the overwrites that have really created a new copy, because a concurrent mirror removed the earlier copy while
-// our write was in flight. Such a copy must be removed too. An object store does not report this case, and If-Match
-// cannot prevent it, because MinIO ignores it for a missing key. The only evidence is that the earlier copy is in a
-// trash folder that is newer than our batch. Without that evidence, for example after an error, the file counts as lost
-// from the primary.
+// If the primary's file is removed while we overwrite its copy, another task or process may remove the earlier copy
+// before our write arrives. Our write then creates a new copy, which must be removed too. An object store does not
+// report this case, and If-Match cannot prevent it, because MinIO ignores it for a missing key. The only evidence is
+// that the earlier copy is in a trash folder that is newer than our batch. Without that evidence, for example after an
+// error, the file counts as lost from the primary.
 void Pruner::find_late_overwrites() {
   std::map<Path, Path> overwritten = std::exchange(overwritten_, {});
   std::erase_if(overwritten, [&](const auto& file) { return explained_.explains(file.first); });
@@ -122,8 +122,8 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   if (!round_.record().owns(path)) return {};
   // Skip an object whose key is not a valid path. It is listed under a substitute name, and no call can remove it.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
-  // add_lost_directories() only counts further lost files, so skip the paths that were already counted. Also skip a
-  // copy that a recorded removal covers: this pass may have made that copy for a new file, after the removal.
+  // During add_lost_directories(), only count further lost files. Skip the paths that were already counted, and do not
+  // remove a copy that a recorded removal covers: this pass may have made that copy for a new file, after the removal.
   if (counted_ && (counted_->contains(Path(path)) || is_explained(path))) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
@@ -341,7 +341,8 @@ Result<void> Pruner::check_becomes_free(PathView alias) const {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(path));
     if (original || !round_.record().owns(path)) continue;
     // A directory is removed even if no removal of it is recorded, unless the backup is on hold after a large loss. The
-    // reason is that in an object store, a directory disappears with its last file, without a record of its own.
+    // reason is that if the primary is an object store, a directory disappears with its last file, and no removal is
+    // recorded for the directory itself.
     if (accepts_loss() || explained_.explains(path) || (holder.is_dir() && !round_.record().is_held())) return {};
   }
   return fail_name_taken(alias);

@@ -38,17 +38,18 @@ class Pruner {
   // If a single path fails, the methods below pass its error to Round::note_failure() and continue. They return an
   // error only if the mirror's whole pass must end.
 
-  // Adds a file or a subtree that the backup has and the primary lacks. Data of other programs in it is ignored.
+  // Adds a file or a subtree that the backup has and the primary lacks. The paths in it that the mirror does not own,
+  // such as another program's data, are ignored.
   Result<void> add(PathView root, FileKind kind);
-  // Call this before add() if the primary's file was removed while `task` copied it. The copy that the task has written
-  // must then be removed, even if the record of that removal is already gone.
+  // Call this before add() if the primary's file was removed while `task` copied it. If the task has created a new
+  // copy, that copy must be removed, even if the record of that removal is already gone.
   void note_vanished(const CopyTask& task);
   // Goes through the paths given to add(). Removes the copies of files that were removed or renamed through RAGFS, or
   // that vanished while this pass first copied them. Collects the others as lost. Call this after the last add().
   Result<void> remove_explained();
   // If the primary also lacks a directory above a lost file, counts the other files in the backup's copy of that
-  // directory as lost too. This reveals the real size of a large loss, of which this pass may have seen only a few
-  // files. Call this after remove_explained(), and only while the loss seems small.
+  // directory as lost too, unless a recorded removal covers them. This reveals the real size of a large loss, of which
+  // this pass may have seen only a few files. Call this after remove_explained(), and only while the loss seems small.
   Result<void> add_lost_directories();
   // Checks the lost files again, and drops those from the list that only seemed lost because of a concurrent change.
   Result<void> recheck_lost();
@@ -69,8 +70,8 @@ class Pruner {
   };
 
   bool is_below_root(PathView path) const;
-  // Finds the overwrites that have really created a new copy, because a concurrent mirror had just removed the earlier
-  // copy. Moves their paths from `overwritten_` to `late_`, so that the new copies are removed too.
+  // Finds the overwrites that have in fact created a new copy, because another task or process had just removed the
+  // earlier copy. Moves their paths from `overwritten_` to `late_`, so that the new copies are removed too.
   void find_late_overwrites();
   bool is_explained(PathView path) const { return explained_.explains(path) || late_.contains(path.text()); }
   // Calls classify() for each path of the subtree, and for a directory only after its entries.

@@ -16,7 +16,7 @@ namespace ragfs {
 namespace {
 
 // A loss of up to kMaxSmallLossFiles files is small, and one of more than kMaxAcceptedLossFiles is large. Between these
-// limits, a loss is large if it exceeds a tenth of the backup.
+// limits, a loss is large if it exceeds a tenth of the backup. Any loss is large if the primary has no file left.
 constexpr uint64_t kMaxSmallLossFiles = 10;
 constexpr uint64_t kMaxAcceptedLossFiles = 1'000;
 // A large loss of files puts the backup on hold, which only an operator can end, so the loss is checked again first.

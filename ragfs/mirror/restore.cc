@@ -274,7 +274,8 @@ class Restorer {
     }
     run_tasks(files);
     for (RestoreTask& task : tasks) task.lease.reset();
-    // Release all tree locks but one. That lock usually covers the whole restore, so the later batches need it too.
+    // If the restore holds only one tree lock, keep it, because it usually covers the whole restore and the later
+    // batches need it too. Of several locks, keep only the one that covers this batch's last path.
     if (leases_.size() > 1) release_leases(/*keeps=*/tasks.back().item.path);
     for (const RestoreTask& task : tasks) {
       const RestoredPath& item = task.item;

@@ -64,7 +64,7 @@ Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) 
 }
 
 Result<bool> TreePair::hides_originals(PathView dir) const {
-  // Look up the files of several copies in the primary, because the first few files may really have been removed.
+  // Search the primary for several of the backup's files, because the first few may really have been removed there.
   constexpr int kMaxSamples = 16;
   if (!source.fs().traits().has_prefix_directories()) return false;
   int samples = 0;
