@@ -15,8 +15,8 @@ namespace {
 
 // If a poll of the log takes longer than this, it is faster to read the lock files from the object store.
 constexpr int64_t kLockSearchPollTimeoutMs = 200;
-// The timeout of announce(). It is short because announce() delays a renewal or a handoff, and those must succeed even
-// while the log does not work.
+// The timeout for appending a lock file's change to the invalidation log in announce(). It is short because announce()
+// delays a lock's renewal or its transfer to another process, and those must succeed even while the log does not work.
 constexpr int64_t kLockAnnouncementTimeoutMs = 1'000;
 
 }  // namespace
@@ -99,16 +99,17 @@ FlaggedResult<bool> KnownLockFiles::replace_token(FileSystem& storage, const Con
   const bool may_apply_late = flags_of(swapped).may_apply_late;
   if (!may_apply_late && !swapped.value_or(false)) return swapped;
 
-  // If the file was removed just before the PUT, the PUT may have created it again. A process that has seen it absent
-  // in between would not read it any more, so announce the file unless the log rules out such a removal.
+  // If the lock file was removed just before our PUT, the PUT may have created it again. Another process that has seen
+  // the file absent in between would keep assuming that it is absent. So log a change of the file (announce()), unless
+  // the invalidation log shows that no such removal has happened.
   const bool is_removal_ruled_out = !may_apply_late && log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs)) &&
                                     mount_.cache_path(file).check_entry(ObjectKind::file, before) == Validity::valid;
   if (!is_removal_ruled_out) announce(file, may_apply_late);
   return swapped;
 }
 
-// This takes no IntentLock, because a long move above the file would otherwise delay the renewal until the lock
-// expires.
+// This method does not wait for other mutations of the path (it takes no IntentLock). Otherwise a long move of a
+// directory above the lock file could delay the token's renewal until the path lock expires.
 void KnownLockFiles::announce(PathView file, bool may_apply_late) {
   const FileSystemTraits& traits = mount_.backend().traits();
   MutationPlan plan(*mount_.identity(), traits);
@@ -130,8 +131,9 @@ FlaggedResult<bool> KnownLockFiles::compare_and_remove(const Context& ctx, PathV
   return mount_.backend().compare_and_remove(ctx, file, token);
 }
 
-// This uses shows_no_change() instead of check_own(), which would always fail because our own removal has an open
-// intent for the file. Appending that intent has also brought our view of the log up to date, so no poll is needed.
+// The log is checked with shows_no_change(). check_own() would always report a change, because our own removal has an
+// open intent for the file. Appending that intent has also brought our view of the log up to date, so no poll is
+// needed.
 bool KnownLockFiles::has_kept_token(PathView file, std::string_view token) const {
   if (!covers(file)) return false;
   const Entry entry = find(file);

@@ -66,12 +66,12 @@ class KnownLockFiles final : public LockFileCache {
   std::optional<std::optional<FileKind>> last_known_kind(PathView path) const override;
 
   // Call these two methods after this process has created or removed a lock file. They do nothing unless covers(file)
-  // is true. `commit` must come from Mutation::undisturbed_commit().
+  // is true. `commit` is the stamp of that mutation's commit, and must come from Mutation::undisturbed_commit().
   void on_created(PathView file, std::string_view token, Stamp commit);
   void on_removed(PathView file, Stamp commit);
-  // Returns the same as the backend's compare_and_remove(), but omits its GET if `file` is known to hold `token`.
-  // `ctx` must hold the IntentLock of the removal. Otherwise another process could remove the enclosing tree and lock
-  // the path again, after this method has checked the log and before its DELETE arrives.
+  // Removes the lock file if it holds `token`, like the backend's compare_and_remove(), but omits the GET if the file
+  // is known to hold that token. `ctx` must hold the removal's IntentLock, which keeps other processes from removing
+  // the enclosing tree. Otherwise one could do so and lock the path again between our check of the log and our DELETE.
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView file, std::string_view token);
 
  private:
@@ -100,7 +100,7 @@ class KnownLockFiles final : public LockFileCache {
   bool has_kept_token(PathView file, std::string_view token) const;
   // True if a valid listing in memory shows that `dir` or one of its ancestors is missing.
   bool is_missing_directory(PathView dir) const;
-  // Returns a default Entry if there is none, or if it is too old.
+  // Returns what is remembered about `file`, or a default Entry if nothing is remembered or the entry is too old.
   Entry find(PathView file) const;
   void store(PathView file, Entry entry);
 

@@ -10,7 +10,7 @@
 namespace ragfs {
 namespace {
 
-// Whether a lock file could not be created because of its path. The other items of a batch may still be valid.
+// Whether a lock file could not be created because of its own path. In a batch, only that item need fail then.
 bool is_lock_path_error(const Error& error) {
   return is_absence(error.code) || error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
 }
@@ -46,7 +46,8 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
                                                              std::span<const PathLockRequest> requests,
                                                              bool make_parents) {
-  // Writes of lock files are not confined to ctx.root, so stat() must first reject a symlink that leaves that root.
+  // A caller may be confined to the directory ctx.root, but the writes of lock files ignore that limit. So first stat()
+  // each parent with the caller's context, which rejects a symlink that leads out of ctx.root.
   for (const PathLockRequest& request : requests) {
     if (!ctx.is_confined() || request.path == ctx.root.view()) continue;
     auto parent = inner_->stat(ctx, request.path.parent());
@@ -54,7 +55,7 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
   }
   Result<PathLocks::Guard> guard = locks_->hold(requests, timeout_ms_, make_parents);
   if (guard || guard.error().code != ErrorCode::not_found) return guard;
-  // A parent is missing or is a file. Name the caller's path instead of the lock file.
+  // Locking has failed because a parent is missing or is a file. Report the caller's path, not the lock file's.
   for (const PathLockRequest& request : requests) {
     const auto parent = inner_->stat(ctx, request.path.parent());
     if (parent && parent->is_dir()) continue;

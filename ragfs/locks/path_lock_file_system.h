@@ -27,8 +27,8 @@ class PathLockFileSystem final : public FileSystemWrapper {
   // `timeout_ms` is the maximum wait for a lock; 0 = a single attempt.
   PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0);
 
-  // In addition to the errors of the inner file system, these return those of PathLocks::hold() and
-  // PathLocks::check_covers().
+  // The following mutations return the errors of the inner file system, and also those of taking or checking their path
+  // locks (PathLocks::hold() and PathLocks::check_covers()).
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
@@ -57,8 +57,9 @@ class PathLockFileSystem final : public FileSystemWrapper {
   Result<PathLocks::Guard> lock_exact(const Context& ctx, PathView path) {
     return lock(ctx, {{path, PathLockKind::exact}});
   }
-  // Calls PathLocks::hold() for the provider `filesystem`. First rejects a parent that leaves ctx.root through a
-  // symlink. If a parent is missing or is a file, the error names the caller's path instead of the lock file.
+  // Takes the locks with PathLocks::hold() when they are kept in lock files. First rejects a path whose parent leads
+  // out of the caller's root directory (ctx.root) through a symlink. If a parent is missing or is a file, the error
+  // names the caller's path instead of the lock file.
   Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
                                            bool make_parents);
 

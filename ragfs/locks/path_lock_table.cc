@@ -37,7 +37,7 @@ constexpr size_t kMaxRecycledEntries = 16;
 struct Group;
 struct Node;
 
-// An element of one of the lists of `node`. It represents a request of `group`.
+// An element of one of the request lists of `node`, a path component. It represents one lock request of `group`.
 struct Link {
   Link* prev = nullptr;
   Link* next = nullptr;
@@ -79,7 +79,7 @@ struct Node {
   }
 };
 
-// One request of a batch.
+// One lock request of an acquire() call, with its links into the lists of the path's components (nodes).
 struct Entry {
   PathLockKind kind = PathLockKind::exact;
   Link at;                  // in the list for `kind` at the request's own node
@@ -91,11 +91,11 @@ struct Group {
   uint64_t ticket = 0;
   bool granted = false;
   size_t used = 0;             // entries in use; the vector keeps its memory when recycled
-  std::vector<Entry> entries;  // never resized while linked
+  std::vector<Entry> entries;  // never resized while the lists of the nodes point into it
   CondVar wakeup;
 
-  // `watchers` heads the list of groups that wait for this one. The other fields link this group into the list of its
-  // own blocker, `watching`.
+  // `watchers` is the first of the groups that wait for this group. `watching` is the group for which this group waits.
+  // The remaining fields link this group into the list of watchers of `watching`.
   Group* watchers = nullptr;
   Group* watching = nullptr;
   Group* prev_watcher = nullptr;
@@ -106,7 +106,7 @@ Group* earlier_front(const LinkList& list, uint64_t ticket) {
   return !list.empty() && list.head->group->ticket < ticket ? list.head->group : nullptr;
 }
 
-// Returns the nearest group before `link` that has an earlier ticket, or nullptr.
+// Returns the group of the nearest element before `link` that an earlier acquire() has added, or nullptr.
 Group* predecessor(const Link& link) {
   const Link* before = link.prev;
   while (before != nullptr && before->group->ticket == link.group->ticket) before = before->prev;
@@ -119,8 +119,8 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
   if (entry.kind == PathLockKind::subtree) {
     blocker = predecessor(entry.chain.back());
   } else {
-    // Prefer to watch the nearest earlier request in the list. Of the earlier requests, it is granted last, so this
-    // waiter is checked again less often.
+    // Among the conflicting earlier requests, prefer to wait for the one directly before ours in the list. It is
+    // granted last, so our request has to be checked again less often.
     blocker = entry.kind == PathLockKind::exact ? predecessor(entry.at) : earlier_front(own->exact, ticket);
     if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = earlier_front(own->shared, ticket);
     if (blocker == nullptr) blocker = earlier_front(own->subtree, ticket);

@@ -32,8 +32,9 @@ struct PathLockRequest {
   PathLockKind kind = PathLockKind::exact;
 };
 
-// The limits count PathLockRequests, not batches. A batch that would exceed a limit fails with would_block. `max_held`
-// applies only to batches that need not wait; waiters are granted even above it.
+// Limits on the numbers of waiting and of held locks. Each request of an acquire() call counts. A call that would
+// exceed a limit fails with would_block. `max_held` applies only to calls that need not wait; a call that has waited
+// gets its locks even above that limit.
 struct PathLockLimits {
   size_t max_waiting = 4096;
   size_t max_held = 65536;

@@ -48,10 +48,10 @@ PathLocks::State& PathLocks::state() {
   if (current != nullptr) return *current;
   Result<PathLockTable::Held> drained;
   if (!config_.make_store) {
-    // Until state_ is set, hold() takes its locks only in queue_, where a lock set would not see them. Those mutations
-    // must therefore end before the first lock set is created. Locking the whole tree in queue_ waits for them, and
-    // `drained` blocks new ones until this function returns. This function cannot report an error, so if acquire()
-    // fails, state_ is set without waiting.
+    // Before the LockManager (in state_) exists, hold() takes its locks only in the table queue_, where a lock set
+    // would not see them. The mutations that hold such locks must therefore end before the first lock set is created.
+    // Locking the whole tree in queue_ waits for them, and `drained` blocks new ones until this function returns. This
+    // function cannot report an error, so if acquire() fails, state_ is set without waiting.
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }

@@ -30,7 +30,7 @@ struct PathLocksConfig {
   int64_t expire_ms = 30'000;
   // Creates the LockStore, and is called once per process. Empty for the provider `memory`, which has no LockStore.
   std::function<std::unique_ptr<LockStore>()> make_store;
-  // Called for each new lock set.
+  // Called for each new lock set. It returns the steps that make the cache revalidate the locked files.
   LockManager::LockSetObserver on_lock_set;
 };
 
@@ -44,20 +44,22 @@ class PathLocks {
   // is taken.
   void wait_for_orphans();
 
-  // Returns the LockManager, and creates it on first use. That first call waits until all Guards that hold() has
-  // granted without the LockManager are released. The caller must therefore not own such a Guard, or it would deadlock.
+  // Returns the LockManager, and creates it on first use. That first call waits until the locks that hold() has granted
+  // without the LockManager are released. The caller must therefore not own the result of such a hold(), or it would
+  // deadlock.
   LockManager& manager() { return state().manager; }
-  // Whether this process has any lock set. Unlike manager(), this method never waits for Guards.
+  // Whether this process has any lock set. Unlike manager(), this method never waits for running mutations.
   bool has_lock_sets() const;
-  // Returns nullptr unless the provider is `filesystem`.
+  // Returns the object that manages the lock files, or nullptr unless pathlock.provider is `filesystem`.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 
-  // The automatic lock of one mutation. The destructor releases it.
+  // The path locks that hold() has taken for one mutation. The destructor releases them.
   struct Guard {
     PathLockTable::Held queued;
     LockManager::Hold granted;  // empty if hold() skipped the LockManager
   };
-  // Waits up to `timeout_ms` (0 = one attempt). `make_parents` allows creating the directories of lock files.
+  // Takes the path locks of one mutation, and waits up to `timeout_ms` for them (0 = one attempt). `make_parents`
+  // allows creating the directories of lock files.
   // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the
   // LockStore.
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
@@ -70,12 +72,13 @@ class PathLocks {
                              const VersionCondition& condition = {});
   // Call this before removing or renaming a locked path, and keep the result until that operation ends. A directory may
   // contain lock files of this process. The result keeps their locks valid, and suspends their renewal, which could
-  // recreate them. It does nothing unless the provider is `filesystem`. Errors: as FileLockStore::begin_removal().
+  // recreate the files. It does nothing unless the path locks are kept in lock files.
+  // Errors: as FileLockStore::begin_removal().
   Result<FileLockStore::Removal> begin_removal(PathView path);
 
-  // Permanently stops the thread that renews the tokens in the store. Lock sets stay held.
+  // Permanently stops the thread that renews the tokens in lock files or Redis. Lock sets stay held.
   void stop_renewal();
-  // Releases all lock sets. No Guard may exist, and no other thread may use this object.
+  // Releases all lock sets. No mutation may still hold its locks from hold(), and no other thread may use this object.
   void shut_down();
 
  private:
@@ -88,7 +91,7 @@ class PathLocks {
   State& state();
 
   const PathLocksConfig config_;
-  int64_t started_ns_ = 0;  // see LockManager
+  int64_t started_ns_ = 0;  // the wall clock time of wait_for_orphans(), or 0 if it was not called
   PathLockTable queue_;
   std::atomic<State*> state_{nullptr};  // owned; created on first use in each process
   const ForkGuard fork_guard_;

@@ -8,13 +8,13 @@
 namespace ragfs {
 namespace {
 
-// How long a file is watched. This equals the time for which an IntentLock is kept after a request that may still be
-// applied.
+// How long a lock file is checked for a token that a delayed request may write. A mutation keeps its IntentLock for the
+// same time after a request that may still be applied.
 constexpr int64_t kWatchDurationMs = 12'000;
 constexpr int64_t kWatchIntervalMs = 500;
 
-// The times must be equal. A token with an earlier time may be valid, because it may come from an adopter with the same
-// owner ID whose clock is behind ours.
+// Whether `entry` records exactly this token of `file`, including its time. A token of the same owner ID with an
+// earlier time may still be valid: a process whose clock is behind ours may have taken over the lock and written it.
 bool is_entry_of(const std::pair<std::string, LockToken>& entry, const std::string& file, const LockToken& token) {
   return entry.second.time_ns == token.time_ns && entry.second.owner == token.owner && entry.first == file;
 }

@@ -29,9 +29,9 @@ class AbandonedTokens {
   AbandonedTokens(int64_t expire_ms, std::function<void(const std::string&)> remove_if_abandoned)
       : expire_ms_(expire_ms), remove_if_abandoned_(std::move(remove_if_abandoned)) {}
 
-  // Adds all tokens that `owner` has written to `file` so far.
+  // Marks all tokens that `owner` has written to `file` so far as abandoned: they no longer hold a lock.
   void add_owner(const std::string& file, const std::string& owner);
-  // Adds one token that has been removed or replaced.
+  // Marks one token as abandoned after it has been removed or replaced, in case a delayed PUT writes it again.
   void add(const std::string& file, const LockToken& token);
   bool contains(const std::string& file, const LockToken& token) const;
   // Like contains(), but matches only the tokens that were passed to add(). An entry from add_owner() could also match
@@ -41,7 +41,7 @@ class AbandonedTokens {
   // Makes the background task check `file` repeatedly for the next 12 s. Call it after a request for `file` whose
   // outcome is unknown.
   void watch(const std::string& file);
-  // Ends the task permanently, and waits for it.
+  // Permanently ends the background task that removes abandoned tokens, and waits for it.
   void stop() { task_.stop(); }
 
  private:
@@ -52,7 +52,7 @@ class AbandonedTokens {
   const int64_t expire_ms_;
   const std::function<void(const std::string&)> remove_if_abandoned_;
   mutable Mutex mutex_;
-  // By file and owner: the wall clock time of add_owner().
+  // For each pair of a lock file and an owner, the wall clock time at which add_owner() was called.
   std::map<std::pair<std::string, std::string>, int64_t> owners_ RAGFS_GUARDED_BY(mutex_);
   std::deque<std::pair<std::string, LockToken>> tokens_ RAGFS_GUARDED_BY(mutex_);  // the oldest first
   std::map<std::string, Deadline> watched_ RAGFS_GUARDED_BY(mutex_);

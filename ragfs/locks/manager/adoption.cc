@@ -37,8 +37,9 @@ Result<std::optional<LockStore::Requests>> adopt_or_wait(
   while (!gives_up(locks) && !deadline.expired() && !is_interrupted()) {
     const LockOutcome found = store.find_holder(locks);
     RAGFS_RETURN_IF_ERROR(found);
-    // Try to adopt after find_holder(), not before it. If find_holder() has skipped a token because it had just
-    // expired, or has found a token that is offered again, this attempt then sees that token in the same state.
+    // Try to take over (adopt) the tokens after find_holder() has looked for their holder, not before. A token may
+    // expire, or its holder may offer it for adoption again, just before find_holder() reads it. Only a later attempt
+    // is sure to see that change too.
     adopted = store.adopt(handoff);
     if (!adopted || *adopted || !*found) return adopted;
 

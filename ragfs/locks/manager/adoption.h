@@ -15,9 +15,9 @@
 
 namespace ragfs {
 
-// Like LockStore::adopt(), but waits while the adoption is blocked by a token whose process is not known to be running.
-// The wait ends when that token is renewed, is removed or expires, and at the latest after twice `expire_ms`. It also
-// ends on an interrupt, or when `gives_up` returns true for the locks of the handoff.
+// Takes over (adopts) the lock set that `handoff` describes, like LockStore::adopt(). If a token prevents that and its
+// process is not known to be running, waits until the token is renewed, is removed or expires, but at most for twice
+// `expire_ms`. The wait also ends on an interrupt, or when `gives_up` returns true for the locks of the handoff.
 Result<std::optional<LockStore::Requests>> adopt_or_wait(
     LockStore& store, const LockHandoff& handoff, int64_t expire_ms,
     const std::function<bool(const LockStore::Requests&)>& gives_up);

@@ -20,7 +20,9 @@ using Update = LockFileIo::Update;
 
 namespace {
 
-constexpr int kBatchRaceAttempts = 3;  // together, they outlast the rollback of a competing process
+// The number of attempts that create_all() makes when it races with another process for the same lock files. Together,
+// the attempts last longer than that process needs to remove its files.
+constexpr int kBatchRaceAttempts = 3;
 
 }  // namespace
 
@@ -61,7 +63,7 @@ LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const st
   // failing, the process that has the first file retries, while the other process removes its files.
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
   for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
-    // The file that was in the way may be stale, in which case this search removes it, or may already be released.
+    // The lock file that blocked our creation may have been released by now. If it is stale, this search removes it.
     outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);
     if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
@@ -75,9 +77,9 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
   LockOutcome created;
   const auto is_cached = [&](const LockTarget& target) { return io_.is_cached(target.file); };
   if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
-    // Every previous holder logs its changes, so the refresh can run in parallel with the creation of the lock files.
-    // But require_revalidation() must come first: if it ran later, it would also invalidate the LockFileCache's entries
-    // for our new tokens.
+    // All writers of these mounts use the invalidation log, so `refresh` can revalidate the locked files' cache entries
+    // while the lock files are still being created. But require_revalidation() must come first: if it ran later, it
+    // would also invalidate the LockFileCache's entries for our new tokens.
     refresh->require_revalidation();
     run_lock_steps(2, threads, [&](size_t step) {
       if (step == 0) created = create_all(targets, owner, threads, references);
@@ -93,7 +95,7 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
 LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::string& owner,
                                          const CacheRefresh* refresh) {
   std::vector<LockTarget> targets;
-  std::vector<size_t> request_of;  // for each target
+  std::vector<size_t> request_of;  // for each target, the index of the request that needs it
   for (size_t i = 0; i < requests.size(); ++i) {
     RAGFS_ASSIGN_OR_RETURN(const auto needed, planner_.targets_of(requests[i]));
     targets.insert(targets.end(), needed.begin(), needed.end());
@@ -148,8 +150,8 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
 Result<FileLockStore::FilePtr> FileLockStore::attach(const LockTarget& target, const std::string& owner) {
   return add_reference(target, owner, [&](File& file, bool is_new) {
     if (is_new) return create(file, target);
-    // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
-    // tree token if `target` needs one.
+    // The owner already holds this lock file. Rewriting its token confirms that the lock is still held, and turns a
+    // lock of the path alone into a lock of the subtree if `target` needs that.
     return rewrite(file, file.stored.owner);
   });
 }
@@ -175,8 +177,8 @@ Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
   if (created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
   if (!target.of_lock_set) return LockStatus::lost;
 
-  // A job that was resumed after a restart can find the lock files of nested locks from its earlier run. Take such a
-  // file over, because it has the job's own owner ID, and a search therefore never removes it.
+  // An OpenViking job that was resumed after a restart can find a lock file that it created in its earlier run. Take
+  // such a file over: it has the job's own owner ID, so the search for conflicts never removes it.
   RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
   if (!found || !is_adoptable(file.name, *found, file.owner)) return LockStatus::lost;
   if (!is_left_over(file, *found)) return LockStatus::lost;
@@ -234,7 +236,8 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
   if (parked && file.parked_references() > 0) file.unpark_reference();
   file.drop_reference(reference.tree);
   if (file.references() > 0) {
-    // Downgrade the token to an exact lock. After an error it excludes more than necessary until the next renewal.
+    // If no remaining user of the lock file needs the subtree, rewrite the token to lock only the path. If that write
+    // fails, the subtree stays locked until the next renewal.
     if (file.stored.tree && !file.needs_tree_token()) (void)rewrite(file, file.stored.owner);
     finish_parking(file);
     return;
@@ -305,7 +308,8 @@ Result<FileLockStore::Restored> FileLockStore::restore(File& file, const LockTok
 
 Result<LockStatus> FileLockStore::renew_stand_ins(File& file, const Cancellation* stop) {
   if (file.has_substitute()) {
-    // An expired substitute means that the lock is lost: another process may have taken it, and we could not tell.
+    // On a full disk, a kernel lock (the substitute) replaces the lock file. If it was not renewed in time, the path
+    // lock is lost: another process may have taken the lock meanwhile, and we could not tell.
     const bool has_expired = usable_until(file.displaced_renewal_ns(), io_.expire_ms()).expired();
     if (has_expired || !take_substitute(file)) return LockStatus::lost;
   }
@@ -326,8 +330,8 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
 
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
   file.on_rewrite_begun(next);
-  // While the token is offered, treat any change to it as an adoption, because upstream adopts a token without changing
-  // its owner.
+  // While the token is offered to other processes, any change to it means that one of them has taken over the lock.
+  // Comparing the owner is not enough, because OpenViking's own module takes over a token without changing its owner.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
   if (updated == Update::done) return confirm(file, Written::replaced);
@@ -346,16 +350,17 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
 LockStatus FileLockStore::confirm(File& file, Written written) {
   RAGFS_PAUSE_POINT("lock_files.renewed");
   // If our token was stale or missing for a time (a gap), another process may have taken a conflicting lock, so search
-  // again. The search is necessary even in these two cases:
-  // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
-  // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
+  // again. Because of how OpenViking's own module locks, the search is necessary even in these two cases:
+  // - Our token was unchanged. That module can take a conflicting lock without removing a stale token.
+  // - A second lock file beside the removed directory (a guard) held the lock. That module does not read such files for
+  //   ancestors, so it can lock a path below ours.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
-    // Announce the file in the invalidation log before the search. On MinIO, a renewal creates the file again if
-    // another process has just removed it as stale, and a process that has seen it absent would not read it again
-    // (KnownLockFiles). A file that restore() has created is already in the log.
+    // Log a change of the lock file before searching for conflicts. On MinIO, a renewal creates the file again if
+    // another process has just removed it as stale, and a process that has seen the file absent would keep assuming
+    // that it is absent (KnownLockFiles). A file that restore() has created is already in the invalidation log.
     const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
-    // An error in the search loses the lock, just as a conflict does.
+    // If the search for conflicts fails with an error, give up the lock, just as after a conflict.
     if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {
       (void)io_.remove(file.name, file.stored);
       return lose(file);
@@ -426,7 +431,7 @@ Result<LockStatus> FileLockStore::verify(const Requests& requests, const std::st
     if (file.has_ended()) return LockStatus::lost;
     RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name));
     const bool is_ours = token && (token->owner == file.holder || token->owner == owner + adopter_suffix_in(file.name));
-    // Renews the token if less than half of its expiry time remains for the mutation.
+    // Renew the token if less than half of its lifetime remains for the mutation that follows.
     const int64_t age_ns = Clock::system().wall_ns() - file.confirmed_ns();
     if (is_ours && age_ns < io_.expire_ms() * kNsPerMs / 2) return LockStatus::held;
     const Exclusive exclusive(*this, file);
@@ -448,12 +453,15 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
 // --- handoff ---
 
 LockStore::Parked FileLockStore::park_reference(File& file) {
-  // Keep our adopter suffix while another job of this process uses the token. Without the suffix, another process could
-  // adopt the token and take the lock from that job.
+  // If this process has taken over the token and another of its jobs still uses it, keep the suffix that names this
+  // process in the token. Without that suffix, another process could take over the token, and that job would lose the
+  // lock.
   const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
   const bool stays_in_use = is_adopted && file.references() > file.parked_references() + 1;
   const Result<LockStatus> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
-  file.park_reference();  // also after a failure, because the handoff proceeds and the lock set is parked
+  // Count the reference as waiting for a new holder (parked) even if the write has failed, because LockManager hands
+  // off the lock set in either case.
+  file.park_reference();
   return held == LockStatus::held && !file.may_be_missing() ? Parked::tokens_suffice : Parked::needs_table;
 }
 
@@ -466,14 +474,15 @@ LockStore::Parked FileLockStore::park(const Requests& requests, const std::strin
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);
     if (park_reference(file) == Parked::needs_table) complete = false;
-    return LockStatus::held;  // never stop early, because the other files must be parked too
+    return LockStatus::held;  // never stop early, because the other lock files must be handed off too
   });
   return complete ? Parked::tokens_suffice : Parked::needs_table;
 }
 
 Result<LockStatus> FileLockStore::resume(const Requests& requests, const std::string& owner) {
   References references = references_of(requests, owner);
-  // Use the same order as adopt(), so that the first file determines the winner of a race with another adopter.
+  // Take the lock files in the order of their names, as adopt() does. If two processes try to take over the same lock
+  // set, the one that gets the first file then wins.
   std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
   Result<LockStatus> held = LockStatus::held;
   std::vector<FilePtr> resumed;
@@ -483,7 +492,8 @@ Result<LockStatus> FileLockStore::resume(const Requests& requests, const std::st
     held = rewrite(file, owner + adopter_suffix_in(file.name));
     if (held != LockStatus::held) break;
     if (file.parked_references() == 0) continue;
-    file.unpark_reference();  // do this now, or a background renewal would offer the token again
+    // Count the reference as in use right now, or a background renewal would offer the token to other processes again.
+    file.unpark_reference();
     resumed.push_back(reference.file);
   }
   if (held == LockStatus::held) return LockStatus::held;
@@ -505,10 +515,10 @@ bool FileLockStore::is_expired(const LockToken& token) const {
 
 bool FileLockStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
   if (token.owner_id() != owner) return false;
-  // A token with the suffix of its original holder can be adopted too, because the receiver of a job may call adopt()
-  // before the sender has parked the lock set.
+  // A token that still names the process that acquired the lock can be taken over too, because the receiver of a job
+  // may call adopt() before the sender has offered the lock set with park().
   if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
-  if (token.suffix() == adopter_suffix_in(file)) return true;  // see LockManager::find_handoff()
+  if (token.suffix() == adopter_suffix_in(file)) return true;  // this process has already taken it over
   return has_dead_holder(file, token);
 }
 
@@ -524,8 +534,8 @@ Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const Lock
   const auto primary = io_.read(name);
   RAGFS_RETURN_IF_ERROR(primary);
   if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
-  // Reject a handoff that claims a tree lock if the token is only an exact lock. A handoff without `covered` does not
-  // state the kind of lock, so it gets the token's kind (see locked_by()).
+  // Reject a handed-off lock set that claims a subtree if its token locks only the path. Old OpenViking versions leave
+  // `covered` empty and so claim no kind of lock; they get the token's kind (see locked_by()).
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
     return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
   }
@@ -561,14 +571,15 @@ void FileLockStore::offer_again(const Offer& offer) {
 }
 
 Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHandoff& handoff) {
-  // Read all tokens before changing any. If one token cannot be adopted, each retry would otherwise renew the others.
+  // Read all tokens before taking over any. Otherwise, if one token cannot be taken over, each retry of this call would
+  // rewrite the other tokens and so keep them from expiring.
   std::map<std::string, Offer> offers;
   for (const std::string& lock_path : handoff.lock_paths) {
     RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path));
     if (!offer) return std::nullopt;
     offers.emplace(lock_path, std::move(*offer));
   }
-  // Competing adopters process the files in the same order, so the first file determines the winner.
+  // Processes that compete for this lock set take its lock files in the same order, so the first file decides who wins.
   for (auto& [lock_path, offer] : offers) {
     const Result<LockStatus> accepted = accept(offer, handoff.owner_id);
     if (accepted == LockStatus::held) continue;
@@ -586,7 +597,7 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
   }
   begin_grant(requests);
   add_grants(requests, handoff.owner_id, std::move(granted));
-  expect_adoption(handoff.owner_id);  // the handoff may be delivered again
+  expect_adoption(handoff.owner_id);  // another process may receive the same handoff and take over the tokens
   return requests;
 }
 

@@ -56,7 +56,8 @@ class FileLockStore final : public LockStore {
   using FilePtr = std::shared_ptr<File>;
 
  public:
-  // See LockFileIo for the arguments.
+  // `table` is the instance's mount table. `backends` has the unwrapped backends of the mounts that other processes can
+  // reach. A token expires `expire_ms` after its last renewal.
   FileLockStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : io_(std::move(table), std::move(backends), expire_ms) {}
 
@@ -64,7 +65,8 @@ class FileLockStore final : public LockStore {
   bool is_shared(std::string_view path) const { return io_.is_shared(path); }
 
   LockOutcome probe(Requests& requests, const std::string& owner) override;
-  // Also returns the backend's error if the lock file cannot be created.
+  // Takes the locks by creating their lock files. Besides the errors of LockStore::acquire(), it returns the backend's
+  // error if a lock file cannot be created.
   LockOutcome acquire(const Requests& requests, const std::string& owner) override {
     return acquire_files(requests, owner, /*refresh=*/nullptr);
   }
@@ -100,7 +102,8 @@ class FileLockStore final : public LockStore {
     Removal& operator=(Removal&&) = delete;
     ~Removal();
 
-    // Empties the directory if it contains only stale lock files and those of this store. Returns whether it did.
+    // If the directory contains only lock files, and each of them is stale or held by this FileLockStore, deletes them
+    // and returns true.
     bool remove_lock_files();
     // Call this after the directory has been removed. In an object store, it records that the directory's own lock file
     // is gone, so that the destructor and the release need not send requests for that file.
@@ -110,26 +113,29 @@ class FileLockStore final : public LockStore {
 
    private:
     friend class FileLockStore;
-    // Creates the guard for `file`, which is the lock file of the removed directory itself. The caller must hold an
-    // Exclusive for `file`.
+    // Creates the guard: a second lock file beside the directory that is being removed, which holds the lock while the
+    // directory's own lock file, `file`, is missing. The caller must have locked `file` with an Exclusive.
     Result<void> guard(File& file);
 
     FileLockStore* store_ = nullptr;
     std::string dir_;
     std::vector<FilePtr> files_;
   };
-  // Errors: as acquire(); lock_conflict if a competing process does not withdraw its lock file.
+  // Call this before removing or renaming `dir`. The result keeps the locks whose files are inside `dir` valid
+  // meanwhile.
+  // Errors: as acquire(); lock_conflict if a process that is trying to lock the same tree does not give up in time.
   Result<Removal> begin_removal(PathView dir);
 
  private:
   class Exclusive;  // scoped lock of one File; unlike mutex_, it is held across I/O
-  // One use of a lock file by a grant. The file's token is a tree lock while any of its references has `tree` set.
+  // Records that one granted lock request uses a lock file. Several requests of one owner can share the file. Its token
+  // locks the whole subtree as long as any of their References has `tree` set.
   struct Reference {
     FilePtr file;
     bool tree = false;
   };
   using References = std::vector<Reference>;
-  // One lock of a handoff, with the tokens that were read from its files.
+  // One lock of a lock set that is being taken over (adopted), with the tokens that were read from its lock files.
   struct Offer {
     LockRequest request;
     std::vector<std::pair<LockTarget, LockToken>> files;
@@ -137,51 +143,54 @@ class FileLockStore final : public LockStore {
   };
   enum class Restored : uint8_t {
     written,
-    no_place_yet,  // no directory or no room; the file stays displaced, and the next renewal tries again
+    // The lock file's directory is missing, or the disk is full. The lock is kept, and the next renewal tries again.
+    no_place_yet,
     taken_by_other,
   };
   enum class Written : uint8_t {
     replaced,  // an existing token was replaced; the invalidation log does not show such a write
     created,
   };
-  using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;  // owner and request
+  // Identifies one granted lock request: its owner, then its grant_id, path, tree and lock_path.
+  using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
-  // Resets the `hints` of each request. Sets `has_parent` if it finds a lock file of this store in place below the
-  // parent directory, because that file proves that the directory exists.
+  // Resets the `hints` of each request. Sets `has_parent` if it finds that this object holds an existing lock file
+  // below the parent of the request's path, because that file proves that the parent directory exists.
   void reset_hints(Requests& requests) const;
-  // `refresh` may be nullptr.
+  // Implements acquire() and acquire_and_refresh(). `refresh` is nullptr for acquire().
   LockOutcome acquire_files(const Requests& requests, const std::string& owner, const CacheRefresh* refresh);
   // Creates the files of `targets`, and searches for conflicts. Sets `references` as create_all() does.
   LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                                  const CacheRefresh* refresh, References& references);
-  // Creates the lock files of `targets`. For each file that it has attached, it sets the element of `references` with
-  // the same index. It does so even if it fails on another file, so that the caller can detach the attached files.
+  // Creates the lock files of `targets`, and stores a reference to each file at the same index of `references`. If one
+  // file fails, the references to the files obtained so far remain, so that the caller can release them with detach().
   LockOutcome create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                          References& references);
   // Adds a reference to the lock file of `target`, and creates that file unless `owner` already holds it. Returns
   // nullptr if the file belongs to another owner.
   Result<FilePtr> attach(const LockTarget& target, const std::string& owner);
-  // Like attach(), for an adoption: takes over the existing file by replacing its token `adopted`.
+  // Adds a reference to the lock file of `target`, like attach(), when a lock set is taken over (adopted). The file
+  // already exists, and its token `adopted` is replaced with ours.
   Result<FilePtr> attach_adopted(const LockTarget& target, const std::string& owner, const LockToken& adopted);
   // The common part of attach() and attach_adopted(). `write_token(file, is_new)` writes the token and returns a
   // Result<LockStatus>.
   template <typename WriteToken>
   Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
-  // Drops a reference. Dropping the last reference removes the lock file, unless `parked` is true; the file then
-  // remains for another process to adopt.
+  // Drops a reference to a lock file. Dropping the last reference removes the file, unless `parked` is true: the lock
+  // has then been handed off, and the file remains so that another process can take it over.
   void detach(const Reference& reference, bool parked);
-  // `granted` has one element per request.
+  // Records in grants_ that `owner` now holds `requests`. `granted[i]` lists the lock files that request i uses.
   void add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted);
-  // Erases one grant per request and detaches its references.
+  // Erases `requests` from grants_, and drops their references to lock files with detach().
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
-  // Returns the first grant of `owner` in grants_. If `owner` has none, the result is another owner's grant or end(),
-  // so the caller must check it.
+  // Returns the first granted request of `owner` in grants_. If `owner` has none, the result is another owner's entry
+  // or end(), so the caller must check it.
   std::map<GrantKey, References>::const_iterator first_grant_of(const std::string& owner) const RAGFS_REQUIRES(mutex_) {
     return grants_.lower_bound({owner, 0, "", false, ""});
   }
-  // Like LockFileIo::create(). If a handoff names the file, it also makes the LockFileCache forget the new token,
-  // because another process could adopt that token without the cache noticing.
+  // Creates the lock file with LockFileIo::create(). If a lock set with this file has been offered to other processes,
+  // it also makes the LockFileCache forget the new token, because one of them could take that token over unnoticed.
   Result<void> create_file(const File& file, const LockToken& token, bool make_parents);
   void forget_offers_unless_granted(const std::string& owner);
   // Returns the lock files of `requests`.
@@ -190,49 +199,55 @@ class FileLockStore final : public LockStore {
   // the calls run in parallel.
   Result<LockStatus> all_files(const Requests& requests, const std::string& owner,
                                const std::function<Result<LockStatus>(File&)>& test);
-  // The suffix of the tokens that this store adopts in the mount of `file`.
+  // Returns the suffix that this object appends to the owner ID when it takes over (adopts) a token in `file`. The
+  // suffix names this process, and its form depends on the mount.
   std::string adopter_suffix_in(std::string_view file) const;
   bool is_expired(const LockToken& token) const;
   // Whether the token has expired, or its process has provably exited.
   bool has_dead_holder(const std::string& file, const LockToken& token) const;
-  // Whether `token` was left by an earlier run of a job that this process has resumed. `token` was found where `file`
-  // was to be created, and has the same owner ID.
+  // Whether `token` was left by an earlier run of an OpenViking job that this process has resumed. The caller has tried
+  // to create `file`, and found that it already holds `token`, with the same owner ID.
   bool is_left_over(const File& file, const LockToken& token) const;
   bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
-  // Reads the tokens of the handoff's lock `lock_path`. Returns nothing if that lock cannot be adopted.
+  // Reads the tokens of one lock of a handed-off lock set. `lock_path` names that lock's file. Returns nothing if the
+  // lock cannot be taken over.
   Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
-  // Adopts the lock files of `offer`, and adds them to Offer::adopted. Returns `lost` if a token has changed since
-  // read_offer() read it.
+  // Takes over the lock files of `offer` by replacing their tokens, and adds them to Offer::adopted. Returns `lost` if
+  // a token has changed since read_offer() read it.
   Result<LockStatus> accept(Offer& offer, const std::string& owner);
-  // Undoes accept().
+  // Undoes accept(): gives up the lock files that it has taken over, and leaves them for another process to take.
   void offer_again(const Offer& offer);
 
   // The caller of each of the following methods must hold an Exclusive for `file`.
   //
   // Creates the lock file of a new File. Returns `lost` if that file already exists and belongs to another holder.
   Result<LockStatus> create(File& file, const LockTarget& target);
-  // Replaces the token `found`, which has the same owner ID, by a token with this store's adopter suffix. Returns
-  // `lost` if the file no longer holds `found`.
+  // Takes over a handed-off lock: replaces the token `found` with one that has the same owner ID and a suffix that
+  // names this process. Returns `lost` if the file no longer holds `found`.
   Result<LockStatus> take_over(File& file, const LockToken& found);
-  // Counts one reference as parked, and offers the token for adoption by removing its suffix. An adopted token keeps
-  // its suffix while another job of this process still uses it.
+  // Counts one reference to `file` as waiting for a new holder (parked), and offers the token to other processes by
+  // removing the suffix that names this process. A token that this process has itself taken over keeps that suffix
+  // while another job of this process still uses it.
   Parked park_reference(File& file);
-  // Offers the token for adoption if all references are parked and the token still has a suffix. park_reference()
-  // leaves the suffix if the token is in use or the disk is full.
+  // Completes a handoff once no job of this process uses `file`: removes the suffix that names this process from the
+  // token, so that another process can take it over. park_reference() leaves that suffix if the token is still in use
+  // or the disk is full.
   void finish_parking(File& file);
   // Takes or renews the substitute: the kernel lock that replaces `file` while the disk is full. Returns true on
   // success.
   bool take_substitute(File& file);
-  // Renews the guard and the substitute of `file`, if it has them. They hold the lock while the file itself is missing.
+  // Renews whatever holds the lock while `file` itself is missing: a second lock file beside a removed directory (the
+  // guard), or a kernel lock on a full disk (the substitute). Does nothing if `file` has neither.
   Result<LockStatus> renew_stand_ins(File& file, const Cancellation* stop);
-  // Writes a token with the current time.
+  // Renews the lock: writes a token with the owner `token_owner` and the current time to `file`.
   Result<LockStatus> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
-  // Creates a displaced file again, which rewrite() has found missing.
+  // Creates the lock file with `token` when rewrite() has found it missing for a known reason: its directory was
+  // removed or renamed, or the disk was full.
   Result<Restored> restore(File& file, const LockToken& token);
   // The last step of rewrite(), after the token was written. If the previous token had expired or the file was missing
   // (HeldLockFile::has_gap()), searches for conflicts again, and returns `lost` if there is one.
   LockStatus confirm(File& file, Written written);
-  // Calls forget(), and returns `lost`.
+  // Handles the loss of the lock to another process: stops tracking `file` with forget(), and returns `lost`.
   LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
@@ -241,15 +256,16 @@ class FileLockStore final : public LockStore {
 
   LockFileIo io_;
   const LockPlanner planner_{io_};
-  const std::string adopter_suffix_ = adopter_suffix();  // for mounts without KernelLocks
+  // The suffix that names this process in the tokens that it takes over, in mounts without KernelLocks.
+  const std::string adopter_suffix_ = adopter_suffix();
   const int64_t opened_ns_ = Clock::system().wall_ns();
   mutable Mutex mutex_;
   CondVar idle_;  // notified when an Exclusive ends
-  // files_ and grants_ need no limit of their own, because they grow only with the locks that LockManager grants.
+  // Neither files_ nor grants_ needs a size limit, because they grow only with the locks that LockManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
-  // For each owner, the lock files that a handoff may name; see expect_adoption(). An owner's entry is erased with its
-  // last grant.
+  // For each owner, the lock files that have been offered to other processes; expect_adoption() adds them. An owner's
+  // entry is erased when that owner releases its last lock.
   std::map<std::string, std::set<std::string>> offered_names_ RAGFS_GUARDED_BY(mutex_);
   RenewalQueue renewals_;
 };

@@ -42,7 +42,7 @@ namespace ragfs {
 
 enum class LockFileState : uint8_t {
   acquiring,  // its first token is being written
-  in_place,   // the file has our token
+  in_place,   // the lock file has our token
   displaced,  // the lock is held, but the file may be missing
   deleted,    // the lock is held, and the file is known to be missing, so a release need not remove it
   ended,      // final; a later lock of the same file gets a new object
@@ -58,30 +58,36 @@ class HeldLockFile {
 
   // --- Events ---
 
-  // Records the first token: the one that is about to be written to a new file, or the one that was read from a file
-  // that is being adopted. FileLockStore::create() does not call this again when it takes over a leftover file. A gap
-  // before that takeover does not matter, because the acquisition searches for conflicts anyway.
+  // Records the first token: the one that is about to be written to a new lock file, or the one that was read from a
+  // file that this process is taking over. If FileLockStore::create() then finds a leftover file of the same owner and
+  // takes it over, it does not call this again. That leftover token may have expired, but the acquisition searches for
+  // conflicts anyway.
   void on_first_token(LockToken token);
-  // Records that the file is being adopted from a dead holder: either its process has exited, or its token has expired.
+  // Records that this process is taking over the lock file from a dead holder: that holder has exited, or its token has
+  // expired.
   void on_inherited(int64_t now_ns);
-  // Records that the file holds the token `stored`, and that no other process has taken a conflicting lock during a
-  // gap. Releases the substitute, which is no longer needed.
+  // Records that the lock file holds the token `stored`, and that no other process took a conflicting lock while the
+  // token was stale or missing. Releases the kernel lock that replaced the file on a full disk, if there is one.
   void on_confirmed();
-  // Records that a substitute was taken or renewed. Here and below, `start_ns` is the wall clock time before the I/O.
+  // Records that a kernel lock (the substitute) was taken or renewed in place of the lock file, because the disk is
+  // full. Here and below, `start_ns` is the wall clock time before the I/O.
   void on_substituted(std::unique_ptr<KernelLocks::Substitute> substitute, int64_t start_ns);
   // Called before and after the removal of a directory that contains the file. Between the two calls, the file must not
   // be written, because a write could create it again. Several removals may overlap.
   void on_removal_begun();
   void on_removal_ended();
-  // Records that the removal has deleted the file. `guard` must be set.
+  // Records that the removal of its directory has deleted the lock file. `guard`, the second lock file that holds the
+  // lock meanwhile, must be set.
   void on_deleted();
   // Records that a renewal has not written the file, because its directory is being removed.
   void on_rewrite_skipped(int64_t start_ns);
   void on_rewrite_begun(const LockToken& next);
-  // A renewal has found a displaced file missing. That begins a gap.
+  // Records that a renewal has found the lock file missing, after its directory was removed or the disk was full. The
+  // next token that is written must therefore be followed by a new search for conflicts (has_gap()).
   void on_found_missing(int64_t start_ns);
-  // Records that the lock is no longer held, and releases the substitute. The guard is kept until the last reference is
-  // dropped, because a write under this lock may still be on its way to the backend.
+  // Records that the lock is no longer held, and releases the kernel lock that replaced the file on a full disk. The
+  // second lock file beside a removed directory (`guard`) is kept until the last reference is dropped, because a write
+  // under this lock may still be on its way to the backend.
   void on_ended();
 
   // The last tokens that were sent to the file, whatever the result. A late request can still store one of them.
@@ -91,16 +97,18 @@ class HeldLockFile {
 
   // --- Times ---
 
-  // The time of the last token that is known to hold the lock; 0 if the file has been missing since.
+  // The time in the last token that is known to have held the lock, or 0 if the lock file has been missing since.
   int64_t confirmed_ns() const { return confirmed_ns_; }
   // Whether the token has been stale or missing at some time since confirmed_ns(). During such a gap, it did not
   // exclude other processes.
   bool has_gap(int64_t now_ns, int64_t expire_ms) const { return now_ns - confirmed_ns_ > expire_ms * kNsPerMs; }
-  // The time of the last renewal that wrote no token, because the file was displaced or deleted.
+  // The time of the last renewal that could write no token, because the lock file's directory was removed or being
+  // removed, or the disk was full.
   int64_t displaced_renewal_ns() const { return displaced_renewal_ns_; }
-  // The later of confirmed_ns() and displaced_renewal_ns(), or 0 once the lock has ended.
+  // The time of the last renewal, whether or not it wrote a token: the later of confirmed_ns() and
+  // displaced_renewal_ns(). 0 once the lock has ended.
   int64_t renewed_ns() const;
-  // The time at which the file was adopted from a dead process, or 0 if it was not.
+  // The time at which this process took over the lock file from a dead holder, or 0 if it did not.
   int64_t inherited_ns() const { return inherited_ns_; }
 
   // --- References: one for each grant or guarded file that uses the file ---
@@ -111,25 +119,29 @@ class HeldLockFile {
   void begin_reference(bool tree);
   void end_reference(bool tree, LockStatus status);
   void drop_reference(bool tree);
-  // A parked reference waits for adoption.
+  // A reference is "parked" while its lock set has been handed off and waits for a new holder to take it over.
   void park_reference();
   void unpark_reference();
   uint32_t references() const { return references_; }
   uint32_t parked_references() const { return parked_references_; }
   bool needs_tree_token() const { return tree_references_ > 0; }
-  // Whether all references are parked, so that no running job of this process uses the token. This is also true while
-  // the token is being adopted, because the file has no reference yet.
+  // Whether the token is offered to other processes: every lock that uses the file has been handed off (parked), so no
+  // running job of this process needs it. Also true while this process is taking the token over, because the file has
+  // no reference yet.
   bool is_offered() const { return parked_references_ == references_; }
 
   const std::string path;  // the locked path
   const std::string name;
   const std::string owner;
-  const std::shared_ptr<KernelLocks> kernel_locks;  // of the mount, if it has any
-  const std::string holder;                         // the LockToken::owner that is written until a handoff
-  LockToken stored;                                 // the token that was last written to the file
+  const std::shared_ptr<KernelLocks> kernel_locks;  // of the lock file's mount; nullptr if that mount has none
+  // The owner field of our tokens until the lock is handed off: the owner ID and, on a local disk, a suffix that names
+  // this process.
+  const std::string holder;
+  LockToken stored;  // the token that was last written to the file
   std::shared_ptr<HeldLockFile> guard;
 
-  // The state of the lock that FileLockStore::Exclusive takes. Only Exclusive changes it, under the store's mutex.
+  // Whether a thread is doing I/O on this lock file. Only the scoped lock FileLockStore::Exclusive changes this state,
+  // under FileLockStore's mutex.
   enum class Access : uint8_t {
     idle,
     busy,
@@ -156,7 +168,8 @@ class HeldLockFile {
 // because an interrupted thread must still release its path locks.
 class FileLockStore::Exclusive {
  public:
-  // A new HeldLockFile starts in the locked state. Its creator passes `is_new` to own that lock without waiting.
+  // Waits until no other thread uses `file`. A new HeldLockFile starts out locked, so its creator passes `is_new` to
+  // own that lock without waiting.
   Exclusive(FileLockStore& store, HeldLockFile& file, bool is_new = false);
   ~Exclusive();
   Exclusive(const Exclusive&) = delete;

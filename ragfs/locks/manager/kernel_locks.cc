@@ -16,15 +16,16 @@
 namespace ragfs {
 namespace {
 
-// KernelLocks uses the offsets from 5 * 2^60 up to 7 * 2^60. They do not overlap the offsets below 2^62, which the
-// cache uses for its presence locks.
+// KernelLocks sets its fcntl() locks on the root directory at the offsets from 5 * 2^60 up to 7 * 2^60. The cache locks
+// offsets below 2^62 to show that a process is present, so the two ranges do not overlap.
 constexpr off_t kRangeBytes = off_t{1} << 60;
 constexpr off_t kFirstProcessByte = 5 * kRangeBytes;
 constexpr off_t kFirstSubstituteByte = 6 * kRangeBytes;
 
-// A substitute states facts about paths (PathByte): a path is locked, is locked as a tree, or has a lock below it. Each
-// pair of a fact and a path is hashed to a range of bytes, called a slot. The position of the locked byte within the
-// slot encodes the time of the last renewal, in seconds.
+// On a full disk, a path lock consists of byte locks (a Substitute) instead of a lock file. Each locked byte states a
+// fact about a path (PathByte): the path is locked, is locked as a tree, or has a lock below it. The fact and the path
+// are hashed to a range of bytes, called a slot. The position of the locked byte within the slot encodes the time of
+// the last renewal, in seconds.
 constexpr off_t kSlotBytes = off_t{1} << 33;
 enum class PathByte : char { locked = 'E', tree_locked = 'T', has_lock_below = 'B' };
 
@@ -33,8 +34,9 @@ off_t slot_of(PathByte meaning, PathView path) {
   return kFirstSubstituteByte + static_cast<off_t>(hash % (kRangeBytes / kSlotBytes)) * kSlotBytes;
 }
 
-// Returns the offset within a slot for the time `wall_ns`. Only even offsets are used, because the kernel would merge
-// locks on adjacent bytes, and find() recognizes RAGFS's locks by their length of one byte.
+// Returns which byte to lock, within the range of bytes (slot) of a path, to record the renewal time `wall_ns`. Only
+// even offsets are used, because the kernel would merge locks on adjacent bytes, and find() recognizes RAGFS's locks by
+// their length of one byte.
 off_t byte_in_slot(int64_t wall_ns) { return 2 * std::max<int64_t>(wall_ns / kNsPerSec, 0); }
 
 }  // namespace
@@ -82,7 +84,8 @@ HolderState KernelLocks::state_of(std::string_view name) const {
 
 std::unique_ptr<KernelLocks::Substitute> KernelLocks::Substitute::take(KernelLocks& locks, PathView path, bool tree) {
   if (locks.find(kFirstSubstituteByte, kRangeBytes) == Found::foreign) return nullptr;
-  if (::futimens(locks.fd_.get(), nullptr) != 0) return nullptr;  // see has_valid_substitutes()
+  // Update the root directory's change time. Other processes ignore our byte locks unless that time is recent.
+  if (::futimens(locks.fd_.get(), nullptr) != 0) return nullptr;
 
   std::vector<off_t> slots = {slot_of(PathByte::locked, path)};
   if (tree) slots.push_back(slot_of(PathByte::tree_locked, path));
@@ -113,9 +116,9 @@ bool KernelLocks::is_renewed(off_t slot, int64_t expire_ms) const {
   return find(slot + oldest, kSlotBytes - oldest) == Found::ours;
 }
 
-// Substitutes count only while the change time of the root directory is recent; Substitute::take() updates it. A user
-// with only read permission can lock the directory's bytes too, but cannot update that time, and so cannot keep
-// blocking writers with false substitutes.
+// Whether another process may hold a path lock as byte locks on the root directory (a Substitute). Such locks count
+// only while the directory's change time is recent; Substitute::take() updates it. A user with only read permission can
+// lock these bytes too, but cannot update that time, and so cannot keep blocking writers.
 bool KernelLocks::has_valid_substitutes(int64_t expire_ms) const {
   if (find(kFirstSubstituteByte, kRangeBytes) == Found::none) return false;
   struct stat status = {};

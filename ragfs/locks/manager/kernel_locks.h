@@ -28,22 +28,24 @@ namespace ragfs {
 
 class KernelLocks {
  public:
-  // Does not keep `root_fd`. Returns nullptr if a system call fails, and on a non-local file system. There, equal
-  // device and inode numbers do not prove that two processes see the same locks.
+  // Opens the byte locks of the directory `root_fd`, and does not keep that descriptor. Returns nullptr if a system
+  // call fails. Also returns nullptr on a non-local file system, where equal device and inode numbers do not prove that
+  // two processes see the same locks.
   static std::shared_ptr<KernelLocks> open(int root_fd);
 
   // Returns "SCOPE-OFFSET", which identifies this process. SCOPE is a hash of the boot ID and the root directory, and
   // OFFSET is the byte that this process has locked.
   const std::string& name() const { return name_; }
-  // Returns whether the process whose name() is `name` is running or has exited. The result is `unknown` if the name
-  // has another SCOPE.
+  // Returns whether the process whose name() is `name` is running or has exited. The result is `unknown` if that name
+  // was made for another boot of the kernel or another root directory.
   HolderState state_of(std::string_view name) const;
 
   // A path lock that consists of kernel locks instead of a lock file. Only one thread at a time may use the object. The
   // destructor releases the lock.
   class Substitute {
    public:
-    // `path` is relative to the mount. `locks` must outlive the object. Returns nullptr on failure.
+    // Locks `path`, which is relative to the mount, and its subtree if `tree` is true. `locks` must outlive the result.
+    // Returns nullptr on failure.
     static std::unique_ptr<Substitute> take(KernelLocks& locks, PathView path, bool tree);
     ~Substitute();
     Substitute(const Substitute&) = delete;
@@ -54,9 +56,10 @@ class KernelLocks {
     KernelLocks& locks_;
     std::vector<off_t> offsets_;
   };
-  // The first method tells whether another process has a Substitute for `path`, or for a tree above `path`. The second
-  // tells whether it has one strictly below `dir`. Each normally makes one system call. A Substitute is ignored from
-  // `expire_ms` after take() on, so its holder must take a new one before then.
+  // A Substitute is a path lock that has no lock file because the disk is full. The first method tells whether another
+  // process has one for `path`, or for a tree above `path`. The second tells whether it has one strictly below `dir`.
+  // Each normally makes one system call. A Substitute expires `expire_ms` after take(), so its holder must take a new
+  // one before then.
   bool has_substitute_at_or_above(PathView path, int64_t expire_ms) const;
   bool has_substitute_below(PathView dir, int64_t expire_ms) const;
 

@@ -56,7 +56,9 @@ class LocalLockStorage final : public BackendFileSystem {
   const std::function<uint64_t()> root_changes_;
   const std::function<void()> on_created_;
   Mutex mutex_;
-  std::optional<uint64_t> opened_at_ RAGFS_GUARDED_BY(mutex_);  // root_changes_() when locks_ was opened
+  // The value that root_changes_() had when locks_ was opened. A different value means that the root directory was
+  // replaced.
+  std::optional<uint64_t> opened_at_ RAGFS_GUARDED_BY(mutex_);
   std::shared_ptr<KernelLocks> locks_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_{[this] { reset_in_child(); }};
 };

@@ -19,17 +19,18 @@ namespace ragfs {
 
 class LockFileCache {
  public:
-  // Whether the cache may answer for `file`. It may not while the file could be created without a record in the
-  // invalidation log. Does no I/O.
+  // Whether this cache may answer reads of the lock file `file`. Returns false while some process could create that
+  // file without a record in the invalidation log. Does no I/O.
   virtual bool covers(PathView file) const = 0;
   // Returns the same as `storage.read_many()`, but reads only the files whose state is unknown. May poll the log.
   virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) = 0;
-  // Returns the same as `storage.compare_and_write()`. Every renewal and adoption must use it, even if `file` is not
-  // covered, because it may have to announce the file to the caches of other processes.
+  // Replaces the token in a lock file, and returns the same as `storage.compare_and_write()`. Every renewal and
+  // takeover of a token must use this method, even if covers(file) is false, because it may have to log the write so
+  // that the caches of other processes notice it.
   virtual FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file,
                                             std::string_view expected, std::string_view replacement) = 0;
-  // Forgets that `file` holds this process's token, so that the next read asks the storage. Call it before another
-  // process can adopt the token, because the invalidation log does not show an adoption.
+  // Forgets that `file` holds this process's token, so that the next read asks the object store. Call it before another
+  // process can take over the token, because the invalidation log does not show such a takeover.
   virtual void forget_token(PathView file) = 0;
 
   // The next two methods give only hints that may be wrong, so mutual exclusion must not depend on them. Neither does
@@ -49,7 +50,7 @@ class LockFileCache {
 // LockFileCache.
 class CachedLockStorage final : public BackendFileSystem {
  public:
-  // `cache` returns the mount's current cache, which is a new one in a child of fork().
+  // `cache` returns the mount's current LockFileCache. It is a function because a child of fork() gets a new cache.
   CachedLockStorage(std::shared_ptr<Backend> backend, std::function<std::shared_ptr<LockFileCache>()> cache)
       : BackendFileSystem(std::move(backend)), cache_(std::move(cache)) {}
 

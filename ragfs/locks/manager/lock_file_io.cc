@@ -21,11 +21,11 @@
 namespace ragfs {
 namespace {
 
-// Upstream leaves a lock file empty for a moment before it writes the token. A file that stays empty for longer than
-// this was left by a crash, and is stale.
+// OpenViking's own module leaves a lock file empty for a moment before it writes the token. A file that stays empty for
+// longer than this was left by a crash, and is stale.
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
-// If a lock file has no valid token, or the token's time is in the future, the file's modification time is used
-// instead. If the modification time is further ahead than this, no running holder has written the file. Such a file
+// If a lock file has no valid token, or the token's time is in the future, the file's modification time gives its age.
+// If that time is itself more than this far in the future, no running holder can have written the file. Such a file
 // counts as stale, because it would otherwise never expire.
 constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // The maximum number of pages in one recursive listing. The directories that it does not reach are listed one by one.
@@ -79,7 +79,7 @@ class LockSearchLister {
   // A missing directory has no entries.
   Result<std::vector<FileInfo>> list(const Path& dir) {
     if (auto prefetched = prefetched_.extract(dir)) return std::move(prefetched.mapped());
-    const ReadDirOptions options{.names_only = true};  // saves a local directory one system call per entry
+    const ReadDirOptions options{.names_only = true};  // on a local disk, saves one system call per entry
     Result<std::vector<FileInfo>> entries = backend_.read_internal_dir(ctx_, dir, options);
     if (entries) return entries;
     const ErrorCode code = entries.error().code;
@@ -121,7 +121,8 @@ FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, 
   FlaggedResult<bool> swapped = known != nullptr ? known->replace_token(*backend, ctx, within(), expected, text)
                                                  : backend->compare_and_write(ctx, within(), expected, text);
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
-  // The store has no conditional writes, so write through the cache, which excludes other writers with an IntentLock.
+  // The object store has no conditional writes. Write through the cache layer instead, which keeps other writers of the
+  // file out by using its intent in the invalidation log as a lock (IntentLock).
   return writer().compare_and_write(ctx, within(), expected, text);
 }
 
@@ -163,7 +164,8 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (!location) return std::nullopt;
   const Context ctx;
   if (const ObjectLockSupport* const objects = location->object_locks()) {
-    // The cached attributes only select the cheaper request to the backend: stat() for a file, and otherwise kind_of().
+    // The answer always comes from the backend. The cached attributes only select the cheaper request: stat() if the
+    // path was a file, and otherwise kind_of().
     const std::optional<FileInfo> cached = location->writer().try_stat(ctx, location->within());
     if (!cached || cached->is_dir()) {
       const auto kind = objects->kind_of(ctx, location->within());
@@ -282,8 +284,9 @@ bool LockFileIo::is_link(std::string_view path) const {
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
   if (file.enforces_removal_condition()) {
-    // Delete the file directly. A temporary token, as in the other branch, would make concurrent searches report a
-    // conflict, and a full local disk may have no room for it.
+    // The backend enforces the removal's condition, so delete the stale lock file directly. Writing a temporary token
+    // first, as the `else` branch does, would make concurrent searches report a conflict, and a full local disk may
+    // have no room for it.
     Result<bool> removed = false;
     for (int attempt = 0; attempt < kMaxLockFileAttempts; ++attempt) {
       pause_before_retry(attempt);
@@ -291,7 +294,7 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
       if (removed || removed.error().code != ErrorCode::would_block) break;
     }
     if (!removed.value_or(false)) {
-      // Another process may have removed it first.
+      // Our removal did not succeed, but another process may have removed the stale lock file first.
       const Result<Bytes> content = file.backend->read(Context(), file.within(), 0, 0);
       return !content && is_absence(content.error().code);
     }
@@ -355,8 +358,9 @@ LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content
   const std::string_view text = content->view();
   const Result<LockToken> token = parse_lock_token(text);
   if (token) {
-    // An abandoned token is stale even if it has not expired. Handle it before comparing the owners, because the
-    // leftover file would also keep its own owner from creating the lock file again.
+    // A token that this process has given up, or whose holder has exited, is stale even if it has not expired. Handle
+    // it before comparing the owners, because the leftover file would also keep its own owner from creating the lock
+    // file again.
     const bool abandoned = stale != StaleTokens::count && is_abandoned(file.path.text(), *token);
     if (abandoned && dismiss_stale(file, text, token->tree, stale)) return std::nullopt;
     if (token->owner_id() == owner) return std::nullopt;
@@ -447,13 +451,15 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
 LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, std::string_view owner,
                                          StaleTokens stale) {
   std::vector<Candidate> candidates;
-  std::map<std::string_view, size_t> first_candidates;  // of each path
+  // For each path, the index in `candidates` of its first possible lock file.
+  std::map<std::string_view, size_t> first_candidates;
   std::set<std::string_view> skipped;
   for (const LockTarget& target : targets) {
     for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
          at = parent_of_locked(at)) {
-      // Before a directory is removed, its holder creates a second lock file beside it (the sidecar). The inner file is
-      // read first: if it is already gone, the sidecar exists, so the lock is not missed.
+      // A directory can have a lock file inside it, and another beside it (the sidecar). Its holder creates the sidecar
+      // before removing the directory. So read the inner file first: if that is already gone, the sidecar exists, and
+      // the lock is not missed.
       candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
       if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
     }
@@ -463,13 +469,15 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     if (target.is_created || target.is_presumed_absent) skipped.insert(target.file);
   }
   std::erase_if(candidates, [&](const Candidate& candidate) { return skipped.contains(candidate.file); });
-  // Drop the candidates outside the shared mounts. They are never read, but would take up places in the batches.
+  // Drop the possible lock files in mounts that no other process can reach. They are never read, but would take up
+  // places in the batches.
   if (candidates.size() > kLockFilesPerBatch) {
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
   }
   if (LockOutcome found = check_all(candidates, owner, stale); !is_free(found)) return found;
-  // Look for substitutes (kernel_locks.h) last. On a full disk, a substitute can replace the sidecar that guards a
-  // removal, so it too must be checked after the lock file inside the directory.
+  // Look last for the kernel locks that replace lock files on a full disk (kernel_locks.h). Such a lock can replace the
+  // lock file beside a directory that is being removed, so it too must be checked after the lock file inside that
+  // directory.
   for (const LockTarget& target : targets) {
     const auto location = locate(target.path);
     const auto locks = location ? location->kernel_locks() : nullptr;
@@ -495,7 +503,7 @@ LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owne
     return LockConflict{.lock_path = dir, .is_running = true};
   }
   auto below = lock_files_below(dir);
-  if (!below && is_link(dir)) return std::nullopt;  // as in check_batch()
+  if (!below && is_link(dir)) return std::nullopt;  // a symbolic link has no lock files below it
   RAGFS_RETURN_IF_ERROR(below);
   std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
   return check_all(*below, owner, stale);
@@ -531,8 +539,8 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
   if (is_reserved_path(location->within().parent())) return fail_reserved(location->path.view().parent());
   const Context ctx;
-  // An object store accepts a write below a missing directory, so it needs make_markers() beforehand. Other backends
-  // reject the write, and the loop then creates the parents.
+  // An object store accepts a write below a missing directory, so the caller must have created the parents with
+  // make_markers(). Other backends reject the write, and the loop below then creates the parents.
   bool may_arrive_late = false;
   for (int attempt = 1;; ++attempt) {
     const auto written =
@@ -542,8 +550,9 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
-      // The write may have been applied, so try to remove the token, and mark it as abandoned. Do not mark it after a
-      // failed remove(), because remove() has then already decided whether that is safe.
+      // The write may have been applied, so try to remove the token, and record that it holds no lock
+      // (abandon_token()). Skip that record after a failed remove(), because remove() has then already decided whether
+      // it is safe.
       const bool responds = code == ErrorCode::network || responds_soon(*location->backend, location->within());
       if (!responds || remove(file, token)) abandon_token(file, token);
       return std::unexpected(preparation_error(written.error()));
@@ -567,11 +576,12 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
   const auto content = file.backend->read(ctx, file.within(), 0, 0);
   if (!content && is_absence(content.error().code)) return Mismatch::missing;
   if (!content) return lock_io_error(content.error());
-  if (content->empty()) return Mismatch::transient;  // upstream is rewriting the file, and truncates it first
+  // OpenViking's own module truncates a lock file before it rewrites the token.
+  if (content->empty()) return Mismatch::transient;
   // The file still has our token. The swap then failed only because a concurrent compare-and-swap had locked the file.
   if (content->view() == lock_token_text(stored)) return Mismatch::transient;
-  // An earlier update may have been applied although it reported an error. The file then has another time, or already
-  // `next_owner`, which differs after an adoption. Retry with the token that was found.
+  // One of our earlier updates may have been applied although it reported an error. The token in the file then has
+  // another time, and after a takeover it may already have the owner `next_owner`. Retry with that token.
   const auto token = parse_lock_token(content->view());
   const bool same_owner = token && (token->owner == stored.owner || token->owner == next_owner);
   if (!same_owner || exact) return Mismatch::foreign;
@@ -588,7 +598,8 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const FlaggedResult<bool> reply = location->compare_and_write(ctx, lock_token_text(stored), next);
-    // On some stores, a delayed PUT could create the file again even after its release.
+    // On some object stores, a delayed PUT could create the lock file again after we have released it, so check the
+    // file in the background for a while.
     if (flags_of(reply).may_apply_late) watch(file);
     RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
@@ -635,7 +646,9 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   const auto location = removed ? std::nullopt : locate(file);
   if (removed) retire(file, stored);
   if (!location) return removed;
-  // Do not abandon the token if a late DELETE could remove the next holder's file; see remove() in the header.
+  // If our DELETE may still arrive and the object store may ignore its condition, let the token expire instead of
+  // treating it as stale now. This process could otherwise lock the path again, and the late DELETE would remove the
+  // new file.
   const bool must_expire = removed.error().flags.may_apply_late &&
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();

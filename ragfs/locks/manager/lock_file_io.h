@@ -37,14 +37,15 @@ namespace ragfs {
 struct LockTarget {
   std::string path;  // the locked path
   std::string file;  // the path of the lock file
-  // `tree` and `make_parents` have the same meaning as in LockRequest.
+  // `tree`: the lock also covers everything below `path`. `make_parents`: create the directory of `file` if it is
+  // missing.
   bool tree = false;
   bool make_parents = true;
   bool has_directory = false;  // the directory of `file` is known to exist
   bool of_lock_set = false;
   bool is_created = false;  // this process has created `file`
-  // If true, the search before the creation (LockPlanner::probe()) does not read `file`. If another holder has that
-  // file, the conditional PUT that creates it fails anyway.
+  // If true, the first search for conflicts (LockPlanner::probe()), which runs before we create `file`, does not read
+  // `file`. If another holder has that file, our conditional PUT fails anyway.
   bool is_presumed_absent = false;
 };
 
@@ -53,8 +54,8 @@ class LockFileIo {
  public:
   // How a search treats a stale token: delete it, skip it, or report it as a conflict.
   enum class StaleTokens : uint8_t { remove, ignore, count };
-  // The result of replace() and remove(). `foreign` means that the file holds another owner's token, or that replace()
-  // was called with `exact` and the token has changed.
+  // The result of replace() and remove(). `foreign` means that the lock file holds another owner's token. If replace()
+  // was called with `exact`, it means any token other than the expected one.
   enum class Update : uint8_t { done, missing, foreign };
 
   // `table` is the instance's mount table, used for the changes that the cache must see. `backends` maps the same mount
@@ -68,12 +69,13 @@ class LockFileIo {
   // Whether `path` is strictly below the root of a mount whose directories are only key prefixes, as in S3. Only for
   // such a directory is it certain that a successful removal has deleted all lock files inside it.
   bool is_key_prefix(std::string_view path) const;
-  // The shared mounts strictly below `path`.
+  // Returns the mounts strictly below `path` that other processes can reach.
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
-  // These three methods call covers(), is_new() and last_known_kind() of the mount's LockFileCache. They return false
-  // or nothing if the mount has no such cache.
+  // These three methods ask the mount's LockFileCache: whether it may answer reads of `file`, whether this process has
+  // not read or created `file` recently, and which kind `path` last had. They return false or nothing if the mount has
+  // no such cache.
   bool is_cached(std::string_view file) const;
   bool is_new(std::string_view file) const;
   std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
@@ -84,7 +86,7 @@ class LockFileIo {
   // then stores the answer.
   bool is_known_directory(std::string_view path) const;
   bool is_directory(std::string_view path) const;
-  // The mount point of a shared path; "/" for any other.
+  // Returns the mount point of the mount that contains `path`, or "/" if other processes cannot reach that mount.
   Path mount_of(std::string_view path) const;
   // Returns the KernelLocks of the mount that contains `path`, or nullptr if that mount has none.
   std::shared_ptr<KernelLocks> kernel_locks(std::string_view path) const;
@@ -92,9 +94,9 @@ class LockFileIo {
   // `token`.
   HolderState holder_of(std::string_view file, const LockToken& token) const;
 
-  // Searches for a lock of another owner on the path of a target, or for a tree lock of another owner on an ancestor of
-  // that path. Reads each lock file once. Skips the targets' own files if they have been created, because
-  // check_created() reads those. Also skips the file of a target with `is_presumed_absent`.
+  // Searches for another owner's lock on the path of any target, or its tree lock on an ancestor of such a path. Reads
+  // each lock file once. Skips a target's own lock file if we have created it, because check_created() reads it, and
+  // also if the target has `is_presumed_absent` set.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
   // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
@@ -109,7 +111,7 @@ class LockFileIo {
 
   // Returns nothing if the file is missing or contains no token.
   Result<std::optional<LockToken>> read(const std::string& file) const;
-  // Calls make_marker_parents() for the lock file `file`.
+  // In an object store, creates the missing directories above the lock file `file`, with make_marker_parents().
   Result<void> make_markers(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
   // After a timeout or a network error, the write may have been applied or may still be applied, so this method tries
@@ -125,27 +127,28 @@ class LockFileIo {
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const Cancellation* stop);
-  // Makes the next read of `file` ask the storage. Call it before another process can adopt the token in that file.
+  // Makes the next read of `file` ask the backend instead of the LockFileCache. Call it before another process can take
+  // over the token in that file.
   void forget_token(const std::string& file) const;
   // Tells the invalidation log that `file` exists, so that other processes no longer presume its absence. In an object
   // store, this rewrites the token `stored` as a mutation. Returns false if that fails or the file has another token.
   bool announce(const std::string& file, const LockToken& stored);
-  // Removes the file if it still belongs to the owner of `stored`.
-  // After an error, the token is marked as abandoned (abandoned_tokens.h), unless our DELETE may still arrive and the
-  // store may ignore its condition. In that case the token must expire. This process could otherwise lock the path
-  // again at once, and the late DELETE would remove the new file.
+  // Removes the lock file if it still belongs to the owner of `stored`.
+  // After an error, this process normally treats the token as stale at once (abandoned_tokens.h). But if our DELETE may
+  // still arrive and the object store may ignore its condition, the token is left to expire. This process could
+  // otherwise lock the path again at once, and the late DELETE would remove the new file.
   Result<Update> remove(const std::string& file, LockToken stored);
   // Records that `token` no longer holds the lock of `file`. If a delayed PUT writes that token to the file again, this
   // process treats it as stale at once. Does nothing unless the backend has high latency.
   void retire(const std::string& file, const LockToken& token);
-  // Ends the background removal of abandoned tokens permanently.
+  // Permanently ends the background task that removes the tokens which this process has left behind.
   void stop_watching() { abandoned_.stop(); }
 
  private:
   struct Location {
     Path path;
-    Mount mount;                          // of table_
-    std::shared_ptr<FileSystem> backend;  // of backends_
+    Mount mount;                          // the mount in table_ that contains `path`, with all its layers
+    std::shared_ptr<FileSystem> backend;  // the same mount's unwrapped backend, from backends_
     // The path relative to the mount.
     PathView within() const { return path.view().relative_to(mount.path); }
     // Returns the file system that creates and removes lock files. Normally that is `backend`. Where directories are
@@ -154,8 +157,8 @@ class LockFileIo {
     FileSystem& writer() const;
     FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
-    const ObjectLockSupport* object_locks() const;  // or nullptr
-    std::shared_ptr<LockFileCache> cache() const;   // or nullptr
+    const ObjectLockSupport* object_locks() const;  // nullptr unless the backend is an object store
+    std::shared_ptr<LockFileCache> cache() const;   // nullptr if the mount has no LockFileCache
     // Reads lock files of this mount, through its LockFileCache if it has one.
     std::vector<Result<Bytes>> read_many(std::span<const PathView> files) const;
     // Whether the storage is known to enforce the condition of compare_and_remove(), so that the call can never remove
@@ -168,26 +171,26 @@ class LockFileIo {
   struct Candidate {
     std::string file;
     bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
-    bool must_exist = false;  // its absence is a conflict
+    bool must_exist = false;  // if this lock file is missing, report a conflict
   };
 
-  // Returns nullopt if `path` is invalid or not in a shared mount.
+  // Returns the mount and the backend of `path`, or nullopt if `path` is invalid or other processes cannot reach it.
   std::optional<Location> locate(std::string_view path) const;
   bool is_link(std::string_view path) const;
-  // Reads the candidates and returns the first conflict.
+  // Reads the possible lock files `candidates`, and returns the first lock of another owner that conflicts.
   LockOutcome check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
-  // Like check_all(), but on one thread. Reads consecutive candidates of one mount in one call, which is one round trip
-  // on S3 and SQL.
+  // Reads the possible lock files `candidates` on this thread, and returns the first conflict. Reads consecutive files
+  // of one mount in one call, which is one round trip on S3 and SQL.
   LockOutcome check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
   // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
   LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
                     StaleTokens stale);
-  // The part of check() that handles a conflicting lock: returns the conflict, unless the token has expired and `stale`
-  // lets the search pass it. `token` is the result of parsing the file's content `text`.
+  // The part of check() that handles a conflicting lock. Returns the conflict, unless the token has expired and `stale`
+  // says to remove or ignore expired tokens. `token` is the result of parsing the file's content `text`.
   LockOutcome conflict_unless_expired(const Location& file, std::string_view text, const Result<LockToken>& token,
                                       StaleTokens stale);
-  // Handles a lock file whose content `text` is stale in the way that `stale` selects. Returns true if the file no
-  // longer counts as a conflict.
+  // Removes, ignores or counts a stale lock file, as `stale` selects. `text` is the file's content. Returns true if the
+  // file no longer counts as a conflict.
   bool dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale);
   LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
@@ -198,16 +201,16 @@ class LockFileIo {
   // delete.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
-  // Call this after a request for `file` that may still be applied later. A background task then removes the file if an
-  // abandoned token appears in it.
+  // Call this after a request for the lock file `file` that may still be applied later. A background task then removes
+  // the file if it gets a token that this process has given up.
   // Does nothing unless the mount is an object store that enforces conditional DELETEs. On other stores, remove_stale()
   // first writes a temporary token, which would conflict with this process's own next lock of that file.
   void watch(const std::string& file);
   // Marks `token`, and all others that its owner has written to `file` so far, as stale.
   void abandon_token(const std::string& file, const LockToken& token);
-  // Whether the token is stale although it may not have expired: this process has abandoned it, or the process that
-  // acquired it has provably exited. The exit of an adopter does not make its token stale, because its job will be
-  // delivered again and must be able to adopt the token.
+  // Whether the token is stale although it may not have expired: this process has given it up, or the process that
+  // acquired the lock has provably exited. If a process has taken over the token from another and then exits, the token
+  // stays valid, because OpenViking will deliver that job again, and the job must be able to take the token over.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
   // An object store may ignore the condition of a DELETE, which could then remove the next holder's file. Our token
@@ -215,9 +218,9 @@ class LockFileIo {
   // half expired, and sends no DELETE after usable_until().
   Result<Update> remove_token(const std::string& file, LockToken& stored);
   Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored);
-  // Reads the file to find out why a compare-and-swap that expected `stored` had no effect. If the file holds another
-  // token of the owner of `stored` or of `next_owner`, sets `stored` to that token for the retry. For `exact`, see
-  // replace().
+  // Reads the lock file to find out why a compare-and-swap that expected `stored` had no effect. If the file's token
+  // has the owner of `stored`, or the owner `next_owner`, sets `stored` to that token for the retry. With `exact`, such
+  // a token gives `foreign` instead.
   static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
                                            std::string_view next_owner, bool exact);
 

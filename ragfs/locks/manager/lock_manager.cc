@@ -22,8 +22,8 @@ namespace {
 // Bounds of the mean polling interval for locks that other processes hold.
 constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
-// The interval while another thread polls the same lock. That lock may have changed so that it blocks only that thread,
-// so the other waiting threads must still retry occasionally.
+// The polling interval of a waiting thread while another thread already polls the same lock. It cannot stop polling
+// altogether, because the lock may have changed so that it now blocks only that other thread.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLockSet = 16;
 constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // the time that ~LockManager() has for all lock sets together
@@ -158,8 +158,9 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
     return std::nullopt;
   }
   store_->begin_grant(requests);
-  // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
-  // for the duration of its I/O, and other threads would conflict with locks that are never granted.
+  // Search for conflicts before adding the locks to the in-memory table held_. While another process holds the lock,
+  // each poll would otherwise put the locks into held_ during its I/O, and other threads would conflict with locks that
+  // are never granted.
   LockOutcome found = store_->probe(requests, owner);
   if (is_free(found)) found = take_tokens(requests, owner);
   if (found && *found) (*found)->may_be_orphan = may_be_orphan(**found);
@@ -186,7 +187,8 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
   auto found = is_observed(requests) ? store_->acquire_and_refresh(requests, owner, on_lock_set_(requests))
                                      : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
-  // Do not increment changes_ here, or the failed attempts of polling threads would keep waking each other.
+  // This undoes a failed attempt, so do not count it as a release in changes_, or polling threads would keep waking
+  // each other.
   const MutexLock lock(mutex_);
   held_.remove(requests, owner);
   changed_.notify_all();
@@ -408,8 +410,9 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
     lock_set->state = State::parking;
     parked = *lock_set;
   }
-  // Remove the locks from held_ if the tokens alone exclude other owners, because another process may adopt and release
-  // the lock set without updating held_. Keep them if a lock has no token or its renewal failed.
+  // Offer the tokens to the next holder. If they alone exclude other owners, remove the locks from the in-memory table
+  // held_, because another process may take over and release the lock set without updating that table. Keep the locks
+  // there if one has no token or its renewal failed.
   const bool tokens_suffice =
       store_ != nullptr && store_->park(parked.requests, parked.owner_id) == LockStore::Parked::tokens_suffice;
   const MutexLock lock(mutex_);
@@ -428,9 +431,9 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
   };
   auto at = lock_sets_.find(handoff.lease_ref);
   if (at != lock_sets_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
-  // The lease_ref is unknown if the lock set has been adopted since, because each adoption assigns a new one. Handoffs
-  // of old OpenViking versions have no lease_ref. Search by owner and lock paths, and prefer a parked lock set. A match
-  // that is not parked is either rejected below or adopted while it is still held.
+  // If the handoff's lock set ID (lease_ref) is not found, search by owner and lock paths. The ID changes whenever the
+  // lock set is taken over, and old OpenViking versions send none. Prefer a lock set that waits for a new holder (is
+  // parked). Any other match is either rejected below, or taken over while its holder still uses it.
   if (at == lock_sets_.end()) {
     at = std::ranges::find_if(lock_sets_,
                               [&](const auto& entry) { return entry.second.is_parked() && matches(entry.second); });
@@ -447,10 +450,10 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
     if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
       return handoff_error(handoff, "was already adopted");
     }
-    // This is a different handoff for the same locks, so it gets its own lock set; see find_handoff() in the header.
+    // A second job has its own handoff for the same locks. "" makes the caller open a separate lock set for it.
     return std::string();
   }
-  // Only a handoff without a lease_ref may adopt a lock set that was not handed off; see adopt().
+  // Only old OpenViking versions, which send no lease_ref, may take over a lock set before hand_off() was called.
   if (!lock_set.is_parked() && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
   return at->first;
 }
@@ -468,11 +471,11 @@ Result<LockSetRef> LockManager::adopt(const LockHandoff& handoff) {
   return lock_set;
 }
 
-// There are three cases:
+// Takes over (adopts) the lock set that `handoff` describes. There are three cases:
 // - No lock set of this process matches: adopt_remote() takes over the tokens of another process.
-// - A parked lock set matches: adopt_local() replaces it with a new lock set.
-// - A lock set that is still held matches: a second lock set joins its owner. Old OpenViking versions adopt without
-//   calling hand_off(), and later release both the first and the second lock set.
+// - A lock set that was handed off (parked) matches: adopt_local() replaces it with a new lock set.
+// - A lock set that is still in use matches: a second lock set with the same owner is opened. Old OpenViking versions
+//   adopt without calling hand_off(), and later release both the first and the second lock set.
 Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
   std::string lease_ref;
   LockSet source;
@@ -483,7 +486,7 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
     if (!lease_ref.empty()) {
       LockSet& lock_set = lock_sets_[lease_ref];
       RAGFS_DCHECK(!lock_set.is_busy());
-      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // a held lock set stays usable
+      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // otherwise it stays usable
       if (lock_set.adoptions.size() == kMaxAdoptionsPerLockSet) lock_set.adoptions.erase(lock_set.adoptions.begin());
       lock_set.adoptions.push_back(handoff.lease_ref);
       source = lock_set;
@@ -497,8 +500,9 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
 
 Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,
                                             const LockHandoff& handoff) {
-  // After an error, the lock set stays parked, so that the caller can retry. If resume() reports `lost`, a token has
-  // expired or another process has adopted it, and the lock set is dropped.
+  // Take back the tokens that this process has offered. After an error, the lock set stays on offer (parked), so that
+  // the caller can retry. If resume() reports `lost`, a token has expired or another process has taken it over, and the
+  // lock set is dropped.
   const Result<LockStatus> resumed =
       store_ == nullptr ? LockStatus::held : store_->resume(source.requests, source.owner_id);
   {
@@ -513,7 +517,7 @@ Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const 
   }
   if (resumed == LockStatus::held) return open_adopted(source.requests, source.owner_id, source.adoptions);
   store_->stop_renewing(source.requests, source.owner_id);
-  return adopt_remote(handoff);  // another process may have adopted the lock set and then parked it again
+  return adopt_remote(handoff);  // another process may have taken over the lock set and then offered it again
 }
 
 Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {

@@ -55,18 +55,20 @@ struct LockSetRef {
   std::string lease_ref;  // ID of the lock set; enough to run operations under it
   std::string owner_id;
   std::string ownership_ref;            // secret needed to release, refresh or hand off; "" in a borrowed reference
-  std::vector<std::string> lock_paths;  // the lock_path of each element of `covered`
+  std::vector<std::string> lock_paths;  // for each lock in `covered`, its lock file; with Redis, its path
   std::vector<LockRequest> covered;     // the locks of the lock set
 };
 
 struct LockReport {
-  uint64_t active = 0;                  // current lock sets, including parked ones; automatic locks are not counted
+  // The number of current lock sets, including those that wait for a new holder. The locks that single mutations take
+  // are not counted.
+  uint64_t active = 0;
   uint64_t waiting = 0;                 // threads now waiting in acquire() or hold()
   uint64_t stale_removed = 0;           // expired tokens that this process has removed
   uint64_t conflicts_total = 0;         // acquisitions that failed because of a conflict
   uint64_t descendant_scans = 0;        // searches of the in-memory table for locks below a requested tree
-  uint64_t descendant_scan_ns = 0;      // their total duration
-  std::vector<LockConflict> conflicts;  // the most recent kMaxConflicts
+  uint64_t descendant_scan_ns = 0;      // the total duration of the descendant_scans
+  std::vector<LockConflict> conflicts;  // the most recent conflicts, at most kMaxConflicts
 };
 
 class LockManager {
@@ -86,7 +88,7 @@ class LockManager {
                        int64_t started_ns = 0)
       : expire_ms_(expire_ms), started_ns_(started_ns), store_(store), on_lock_set_(std::move(on_lock_set)) {}
   // Releases all lock sets, but spends at most 3 s on that; tokens that are not removed by then expire. The tokens of
-  // parked lock sets are never removed here, so that another process can still adopt them.
+  // lock sets that have been handed off are never removed here, so that another process can still take them over.
   ~LockManager();
   LockManager(const LockManager&) = delete;
   LockManager& operator=(const LockManager&) = delete;
@@ -131,20 +133,23 @@ class LockManager {
   // Errors: lock_conflict; those of LockStore::acquire().
   Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
 
-  // The methods that take an `ownership_ref` fail if it is wrong, or if the lock set is unknown, parked or being
-  // released. Errors: invalid_argument `owned lease capability does not match ref 'R'`.
+  // The methods that take an `ownership_ref`, the holder's secret from LockSetRef, fail if it is wrong, or if the lock
+  // set is unknown, handed off or being released.
+  // Errors: invalid_argument `owned lease capability does not match ref 'R'`.
   Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
   // Releases the locks whose lock paths are listed. The lock set keeps its other locks.
   Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
                                 const std::vector<std::string>& lock_paths);
   // Renews the lock set.
   Result<LockStatus> refresh(std::string_view lease_ref, std::string_view ownership_ref);
-  // Returns a borrowed reference to the lock set: a LockSetRef without its ownership_ref.
+  // Returns the lock set's LockSetRef without the secret ownership_ref. Such a "borrowed" reference allows operations
+  // under the lock set, but not its release.
   Result<LockSetRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
-  // Like describe(), for a caller that builds a LockHandoff from the result. From this call on, another process may
-  // adopt the locks, even before hand_off() is called.
+  // Like describe(), for a caller that will pass the lock set to another holder and builds a LockHandoff from the
+  // result. From this call on, another process may take over the locks, even before hand_off() is called.
   Result<LockSetRef> describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref);
-  // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
+  // Offers the lock set to a new holder ("parks" it). It keeps its locks, but cannot be used until adopt() takes it
+  // over.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
   // Takes over a lock set that this or another process has handed off. The result has a new lease_ref and
   // ownership_ref. May wait until the token of another process is renewed or expires (adoption.h).
@@ -160,7 +165,7 @@ class LockManager {
   // Called at shutdown, for example by the Python client's close().
   void stop_renewal();
   LockReport report();
-  // If true, other processes can hold locks, and their releases must be polled for.
+  // Whether a LockStore shares the locks with other processes. If so, a waiter must poll to notice their releases.
   bool has_store() const { return store_ != nullptr; }
 
   // Returns a counter that increases whenever this process releases a lock. Callers that retry try_acquire() pass it to
@@ -171,7 +176,7 @@ class LockManager {
   void wake();
 
  private:
-  // The states of a lock set, and the methods that change them:
+  // The states of a lock set, and the methods that change them. A "parked" lock set waits for a new holder to adopt it.
   // release():  usable -> releasing -> erased
   // hand_off(): usable -> parking -> parked; erased when its tokens are lost, or adopted by another process
   // adopt():    parked -> adopting -> replaced by a new lock set, or parked again after an error
@@ -181,13 +186,13 @@ class LockManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     State state = State::usable;
-    // The LockHandoff::lease_ref of each recent handoff whose adoption has led to this lock set. While the lock set is
-    // held, a second adoption of one of those handoffs is refused. The adoption of a handoff without a lease_ref adds
-    // "" to this list in both the original and the new lock set.
+    // The IDs (LockHandoff::lease_ref) of the recent handoffs through which this lock set was taken over. While the
+    // lock set is held, adopt() refuses those handoffs if they arrive again. A handoff of an old OpenViking version has
+    // no ID, and adds "" to this list in both the original and the new lock set.
     std::vector<std::string> adoptions;
-    // Whether the locks of this lock set are in held_. They are taken out while the lock set is parked, provided that
-    // its tokens alone exclude other owners. The reason is that another process may adopt and release a parked lock
-    // set, after which its entries in held_ would cause false conflicts.
+    // Whether the locks of this lock set are in the in-memory table held_. They are taken out while the lock set waits
+    // for a new holder, provided that its tokens alone exclude other owners. Another process may take over and release
+    // such a lock set, after which its entries in held_ would cause false conflicts.
     bool in_table = true;
 
     bool is_parked() const { return state == State::parked || state == State::adopting; }
@@ -199,9 +204,10 @@ class LockManager {
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks to held_ and creates their tokens. Waits up to `timeout_ms` for conflicting locks.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt of obtain().
+  // Tries once, without waiting, to add the locks to held_ and create their tokens.
   LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
-  // Whether on_lock_set_ must be called for `requests`. It is called for lock sets, but not for automatic locks.
+  // Whether the callback on_lock_set_ must be called for `requests`. It is called for lock sets, but not for the locks
+  // that a single mutation takes.
   bool is_observed(const std::vector<LockRequest>& requests) const;
   // Whether the conflicting token may have been left by a process that was killed before this process started.
   bool may_be_orphan(const LockConflict& conflict) const;
@@ -232,30 +238,32 @@ class LockManager {
   Result<void> start_renewal();
   Deadline next_renewal() const;
   Deadline renew_all();
-  // Erases the parked lock sets that another process has adopted.
+  // Erases the lock sets that this process has handed off and another process has since taken over.
   Deadline erase_lost_handoffs();
-  // Returns the lease_ref of the lock set in this process that `handoff` refers to, or "" if the tokens must be adopted
-  // from the LockStore instead. Errors: as adopt().
-  // After a restart, OpenViking can deliver a job again together with a second job, to which the first had passed its
-  // lock set. Each job has its own handoff for the same locks. As in upstream (OpenViking's own module), both adoptions
-  // succeed: the result for the second handoff is "", and the two lock sets then share the tokens.
+  // Returns the ID (lease_ref) of the lock set in this process that `handoff` refers to, or "" if the tokens must be
+  // taken over from the LockStore instead. Errors: as adopt().
+  // After a restart, OpenViking can run two jobs again, of which the first had passed its lock set to the second. Each
+  // job then has its own handoff for the same locks. As in OpenViking's own module, both jobs get the locks: the result
+  // for the second handoff is "", and the two lock sets then share the tokens.
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
-  // Does the work of adopt(), which has ensured that no other thread is adopting the same handoff.
+  // Takes over the lock set that `handoff` describes. The caller, adopt(), has ensured that no other thread is doing
+  // so.
   Result<LockSetRef> adopt_once(const LockHandoff& handoff);
-  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of the parked lock set, whose
-  // state is State::adopting.
+  // Takes over the lock set `lease_ref`, which this process itself has handed off, by replacing it with a new lock set.
+  // `source` is a copy of the old lock set, whose state is State::adopting.
   Result<LockSetRef> adopt_local(const std::string& lease_ref, const LockSet& source, const LockHandoff& handoff);
-  // Takes over the tokens that another process has parked, and opens a lock set for them.
+  // Takes over the tokens that another process has handed off, and opens a lock set for them.
   Result<LockSetRef> adopt_remote(const LockHandoff& handoff);
   // Returns the owner ID of `owner_lock_set`, or a new ID if it is "". Errors: invalid_argument; would_block.
   Result<std::string> owner_of(std::string_view owner_lock_set) RAGFS_REQUIRES(mutex_);
   // Registers a new lock set for locks that are already in held_.
   LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
                            std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
-  // Like open_lock_set(), for adopted locks. First runs the cache refresh that on_lock_set_ returns.
+  // Registers a new lock set for locks that were taken over from another holder. First makes the cache revalidate the
+  // locked files, through on_lock_set_.
   LockSetRef open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
                           std::vector<std::string> adoptions) RAGFS_EXCLUDES(mutex_);
-  // Returns nullptr if the lock set is unknown, parked or busy.
+  // Returns the lock set, or nullptr if it is unknown, has been handed off, or is being released.
   LockSet* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
   Result<LockSet*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
   // Counts the conflict and returns the timeout error for the caller.
@@ -279,7 +287,7 @@ class LockManager {
   std::unordered_map<std::string, LockSet, TextHash, std::equal_to<>> lock_sets_ RAGFS_GUARDED_BY(mutex_);
   // The lock paths that waiting threads are polling, at most one per thread; see retry_until().
   std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the handoffs of the running adopt() calls
+  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the lock sets that adopt() is now taking over
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
   // erase_lost_handoffs() has its own task, because it may have to wait for a lock file whose storage hangs, and that

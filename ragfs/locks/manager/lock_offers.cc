@@ -1,12 +1,12 @@
-// The methods of FileLockStore that make the LockFileCache forget a token once another process can adopt it. The
-// invalidation log does not show an adoption, so the cache would otherwise keep reporting the token as ours.
+// The methods of FileLockStore that make the LockFileCache forget a token once another process can take it over (adopt
+// it). The invalidation log does not show an adoption, so the cache would otherwise keep reporting the token as ours.
 #include "ragfs/locks/manager/file_lock_store.h"
 #include "ragfs/locks/manager/held_lock_file.h"
 
 namespace ragfs {
 
-// Forgets the tokens of all lock files of `owner`, not only those in the handoff, because an adopter can also take over
-// the owner's nested locks; see create().
+// Makes the LockFileCache forget the tokens of all lock files of `owner`, not only those of the lock set that is being
+// handed off. The process that takes over that lock set can also take over the owner's other lock files; see create().
 void FileLockStore::expect_adoption(const std::string& owner) {
   std::vector<std::string> names;
   {
@@ -14,8 +14,8 @@ void FileLockStore::expect_adoption(const std::string& owner) {
     for (const auto& [key, file] : files_) {
       if (file->owner == owner) names.push_back(file->name);
     }
-    // Fill offered_names_ from grants_ rather than from files_. A handoff also names the lock files that have been
-    // lost, and those are no longer in files_.
+    // Collect the offered lock files from the granted requests (grants_) rather than from files_. The receiver of the
+    // lock set is also told the names of the files whose locks we have lost, and those are no longer in files_.
     for (auto at = first_grant_of(owner); at != grants_.end() && std::get<0>(at->first) == owner; ++at) {
       for (const Reference& reference : at->second) offered_names_[owner].insert(reference.file->name);
     }
@@ -23,8 +23,9 @@ void FileLockStore::expect_adoption(const std::string& owner) {
   for (const std::string& name : names) io_.forget_token(name);
 }
 
-// An earlier handoff can adopt any token of its owner in the files that it names, even if such a file has been created
-// again since. The cache must therefore forget the new token too.
+// If a lock set with this file was offered to other processes earlier, one of them can still take over any token of the
+// same owner in the file, even after the file has been created again. The LockFileCache must therefore forget the new
+// token too.
 Result<void> FileLockStore::create_file(const File& file, const LockToken& token, bool make_parents) {
   const auto is_offered = [&] {
     const MutexLock lock(mutex_);

@@ -15,18 +15,20 @@ namespace {
 
 bool file_depends_on_kind(const LockRequest& request) { return request.is_lock_set() || request.tree; }
 
-// `kind` is empty if the path is missing.
+// Records in `request` whether its path is a directory, and for a lock set which lock file follows from that. `kind` is
+// empty if the path is missing.
 void set_kind(LockRequest& request, std::optional<FileKind> kind) {
   const bool is_directory = kind == FileKind::directory;
   request.hints.is_directory = is_directory;
   request.hints.has_parent = request.hints.has_parent || kind.has_value();
-  // A tree lock of a lock set treats a missing path as a directory.
+  // If a lock set locks the subtree of a missing path, that path is treated as a directory.
   if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
 }
 
-// Among automatic locks, only a tree lock of an existing directory uses the file inside the directory. In the other
-// cases that file would create a missing path, keep an empty directory from being removed, or be written through a
-// symbolic link, so they use the sidecar.
+// Returns the lock file of `request`. A lock set has already chosen its file. The lock of a single mutation uses the
+// file inside the path only for a tree lock of an existing directory. In the other cases it uses the file beside the
+// path (the sidecar), because a file inside would create a missing path, keep an empty directory from being removed, or
+// be written through a symbolic link.
 std::string lock_file_of(const LockRequest& request) {
   if (request.is_lock_set()) return normalized_lock_path(request.lock_path);
   const bool is_inside = request.tree && request.hints.is_directory == true;
@@ -108,8 +110,8 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   return find_below(other_trees);
 }
 
-// A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have mounted
-// only that inner backend, and could not see a lock file outside it.
+// A tree lock also needs a lock file in the root of each mount below its path that other processes can reach. Another
+// process may have mounted only that inner backend, and could not see a lock file outside it.
 void LockPlanner::add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const {
   if (!request.tree) return;
   for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
@@ -132,8 +134,8 @@ Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& reque
     const std::string inner = directory_lock_path(request.path);
     const std::string file = lock_file_of(chosen);
     if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
-    // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
-    // and only LockManager's in-memory table holds the lock.
+    // A lock file beside a mount point is in the enclosing mount. If no other process can reach that mount, the path
+    // gets no lock file, and only LockManager's in-memory table holds the lock.
     if (io_.is_shared(file)) {
       targets.push_back({.path = request.path,
                          .file = file,
@@ -174,10 +176,10 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
                   : io_.find_below(trees[i - 1]->path, owner);
   });
   if (!is_free(found)) return found;
-  // Finally, check that our own lock files still exist. The search above misses another holder's tree lock if its lock
-  // file has just been removed together with the tree. But such a removal deletes our files before that lock file, so
-  // this check notices it. If our files still exist, we have held the lock since the end of the search, and
-  // `read_ahead` can therefore run in parallel with the check.
+  // Finally, check that our own lock files still exist. Another holder may just have removed an enclosing tree together
+  // with its own lock file, so that the search for conflicts has missed its lock. But such a removal deletes our files
+  // before its own, so this check notices it. If our files still exist, we have held the lock since the end of the
+  // search, and the callback `read_ahead` can therefore run in parallel with the check.
   return run_until_conflict(read_ahead ? 2 : 1, threads, [&](size_t i) {
     if (i == 0) return io_.check_created(targets, owner);
     read_ahead();
@@ -185,9 +187,10 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
   });
 }
 
-// For a lock set, the error has upstream's message. For an automatic lock, it is the backend's error, because the
-// mutation would have failed with it too. Two errors are unchanged for a lock set as well: `internal`, which already
-// has upstream's message, and `read_only`, so that the caller can recognize a read-only backend.
+// A lock set reports a failed creation of its lock file with the message of OpenViking's own module. The lock of a
+// single mutation reports the backend's error, because the mutation would have failed with it too. Two errors are
+// unchanged for a lock set as well: `internal`, which already has the right message, and `read_only`, so that the
+// caller can recognize a read-only backend.
 Error LockPlanner::creation_error(const Error& error, const LockTarget& target) {
   // not_a_directory means that an ancestor is a file, so the lock file's directory does not exist. Report that as
   // not_found, which is the documented error if LockRequest::make_parents is false.

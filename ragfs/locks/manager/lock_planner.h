@@ -21,7 +21,7 @@
 
 namespace ragfs {
 
-// The errors are those of LockFileIo.
+// The methods that read or search lock files return the errors of LockFileIo.
 class LockPlanner {
  public:
   // `io` must outlive the object.
@@ -35,11 +35,12 @@ class LockPlanner {
   // each request, and updates its `lock_path`.
   LockOutcome probe(std::span<LockRequest> requests, std::string_view owner) const;
 
-  // Returns the lock files that `request` needs: one for its path if that path is in a shared mount, and for a tree
-  // lock also one for each shared mount below the path.
+  // Returns the lock files that `request` needs: one for its path, and for a tree lock also one for each mount below
+  // the path. Mounts that no other process can reach get no lock file.
   Result<std::vector<LockTarget>> targets_of(const LockRequest& request) const;
-  // Creates the missing directory markers (lock_directories.h). Call it before creating any lock file. In an object
-  // store, a lock file makes the directories above it appear to exist, so their markers would no longer be created.
+  // In an object store, creates the objects "dir/" (directory markers) for the missing directories above `targets`.
+  // Call it before creating any lock file, because a lock file makes those directories appear to exist, so that their
+  // markers would no longer be created.
   // Errors: also those of creation_error().
   Result<void> make_directories(std::span<const LockTarget> targets, size_t threads) const;
   // Searches for locks that conflict with `targets`, whose lock files have been created. Then checks that those lock
@@ -53,8 +54,8 @@ class LockPlanner {
  private:
   // Finds out whether the path is a directory, if the name of its lock file depends on that.
   LockOutcome choose_file(LockRequest& request) const;
-  // Like choose_file(), but uses only the cache and does not ask the backend. Returns false if the kind of the path is
-  // needed and not cached.
+  // Chooses the lock file of `request` without asking the backend. Returns false if the choice depends on whether the
+  // path is a directory, and the cache does not know that.
   bool try_choose_file(LockRequest& request) const;
   void add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const;
 

@@ -36,13 +36,15 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
   return removal;
 }
 
-// After creating the guard, search for conflicts, as for any new lock file. Another process may be locking a tree above
-// the directory. Its listing could look for the guard before the guard exists, and for the lock file inside the
-// directory after that file is removed, and so miss our lock. Our search finds that process's lock file, and we wait.
-// Meanwhile, that process finds our lock file inside the directory and removes its own.
+// Creates the guard, a second lock file beside the directory that is being removed, and then searches for conflicts.
+// The search is needed because another process may be locking a tree above the directory. That process could look for
+// the guard before it exists, and for the lock file inside the directory after it is removed, and so miss our lock. Our
+// search finds that process's lock file, and we wait. Meanwhile, that process finds our lock file inside the directory
+// and removes its own.
 Result<void> FileLockStore::Removal::guard(File& file) {
-  // The guard is always a tree lock, because that covers an exact lock too. `of_lock_set` lets a resumed job take over
-  // the guard of its earlier run.
+  // The guard, which holds the lock while the directory is gone, always locks the whole subtree, because that covers a
+  // lock of the path alone too. `of_lock_set` lets a job that is resumed after a restart take over the guard of its
+  // earlier run.
   LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true, .of_lock_set = true};
   if (!store_->is_shared(target.file)) return {};
   // Wait for at most a third of the expiry time, because `file` is not renewed during the wait.

@@ -22,10 +22,10 @@ struct LockHints {
 struct LockRequest {
   std::string path;
   bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
-  std::string lock_path;     // name of a lock set's lock file; "" for an automatic lock (file_lock_store.h)
+  std::string lock_path;     // the lock file of a lock set's lock; "" for the lock of a single mutation
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
-  LockHints hints = {};      // set by the LockStore
-  uint64_t grant_id = 0;     // see LockStore::begin_grant()
+  LockHints hints = {};      // what LockStore::probe() has found out about `path`
+  uint64_t grant_id = 0;     // tells equal requests of one owner apart; set by LockStore::begin_grant()
 
   bool is_lock_set() const { return !lock_path.empty(); }
 };
@@ -35,13 +35,13 @@ struct LockConflict {
   std::string lock_path;
   std::string owner;  // "" if unknown
   bool tree = false;
-  int64_t renewed_ns = 0;   // the time in its token; 0 if unknown
-  bool is_running = false;  // its holder is known to be running
+  int64_t renewed_ns = 0;   // the time in the conflicting lock's token; 0 if unknown
+  bool is_running = false;  // the holder of the conflicting lock is known to be running
   // The lock file is on a local disk, where KernelLocks can prove that a holder has exited.
   bool has_kernel_locks = false;
-  // True if the holder may have been killed before this process started: the token has not been renewed since then, and
-  // it is still valid or has expired only in the last 5 s. Always false with `is_running` or `has_kernel_locks`. Set by
-  // LockManager; see lock_timeout.h.
+  // True if the holder of the conflicting lock may have been killed before this process started: its token has not been
+  // renewed since that start, and is still valid or has expired only in the last 5 s. Always false if `is_running` or
+  // `has_kernel_locks` is set. LockManager sets it to extend the wait for the lock (lock_timeout.h).
   bool may_be_orphan = false;
 };
 
@@ -79,7 +79,8 @@ std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
 // Returns the element of `held` that covers `request`, or nullptr. A tree lock covers every request at or below its
 // path. An exact lock covers only an exact request for the same path.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
-// Errors: invalid_argument if `handoff.covered` claims more than the locks `held` cover.
+// Checks that the locks `held` cover every lock that a handed-off lock set claims to have (`handoff.covered`).
+// Errors: invalid_argument if they do not.
 Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held);
 
 }  // namespace ragfs

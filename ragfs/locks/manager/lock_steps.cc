@@ -10,8 +10,8 @@
 namespace ragfs {
 
 void run_lock_steps(size_t count, size_t max_threads, const std::function<void(size_t)>& step) {
-  // After an interrupt, run all steps on this thread. Only this thread gets the grace period (interrupt.h) in which it
-  // can still release its locks.
+  // After this thread's call has been interrupted, run all steps on this thread. An interrupted thread may still wait
+  // briefly for the backend in order to release its locks (interrupt.h), but its helper threads may not.
   const size_t threads = has_noticed_interrupt() ? 1 : max_threads;
   parallel_for("ragfs-locks", count, threads, step);
 }

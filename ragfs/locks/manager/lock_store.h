@@ -27,7 +27,8 @@ namespace ragfs {
 struct CacheRefresh {
   // Makes the cache revalidate the files before it serves them again. Sends no request to the backend.
   std::function<void()> require_revalidation;
-  // Revalidates the files ahead of the holder's reads. It may leave that work to the reads, as it does for one file.
+  // Revalidates the locked files before their holder reads them. It may instead leave that work to those reads, as it
+  // does if only one file is locked.
   std::function<void()> revalidate;
 
   void run() const {
@@ -39,8 +40,8 @@ struct CacheRefresh {
 class LockStore {
  public:
   using Requests = std::vector<LockRequest>;
-  // The result of park(). It tells LockManager whether to keep the locks in its table; the tokens are parked either
-  // way.
+  // The result of park(), which offers a lock set's tokens to a new holder. It tells LockManager whether to keep the
+  // locks in its in-memory table; the tokens are offered in either case.
   enum class Parked : uint8_t {
     tokens_suffice,  // every lock has a renewed token, so the tokens alone exclude all other owners
     needs_table,     // LockManager must keep the locks in its in-memory table
@@ -83,15 +84,15 @@ class LockStore {
   // The number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
 
-  // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
-  // Slow renewals may continue in the background.
+  // Renews all tokens. Must be called at intervals shorter than a token's lifetime. Returns early when `stop` becomes
+  // true. Slow renewals may continue in the background.
   virtual void renew_all(const Cancellation& stop) = 0;
   // Permanently stops the renewals that renew_all() runs in the background, and waits until they have ended.
   virtual void cancel_renewals() {}
   // Renews the tokens of `requests`. Returns `lost` unless every token is confirmed to be still held.
   virtual LockStatus renew(const Requests& requests, const std::string& owner) = 0;
-  // Asks the storage whether the tokens are still valid; called before each mutation under a lock set. Errors: as
-  // acquire().
+  // Asks the backend or Redis whether the tokens are still valid. Called before each mutation under a lock set.
+  // Errors: as acquire().
   virtual Result<LockStatus> verify(const Requests& requests, const std::string& owner) = 0;
   // Returns the wall clock time at which the last successful renewal began, for the token of `requests` that was
   // renewed longest ago. Returns 0 if a token is known to be lost or released, and INT64_MAX if the locks need no
@@ -99,22 +100,23 @@ class LockStore {
   virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
   bool holds(const Requests& requests, const std::string& owner) const { return renewed_at_ns(requests, owner) != 0; }
 
-  // Tells the store that a LockHandoff for locks of `owner` is about to be sent. From now on, another process may adopt
-  // the tokens, even before park() is called.
+  // Tells this object that a lock set of `owner` is about to be passed to a new holder. From now on, another process
+  // may take over (adopt) the tokens, even before park() offers them.
   virtual void expect_adoption(const std::string& /*owner*/) {}
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
   // until another process adopts them; holds() is false afterwards.
   virtual Parked park(const Requests& requests, const std::string& owner) = 0;
-  // Adopts tokens that this object has parked itself. If any of them is lost, all of them stay parked. Errors: as
-  // acquire().
+  // Takes back tokens that this object has offered with park(), for a new holder in this same process. If any of them
+  // is lost, all of them stay on offer. Errors: as acquire().
   virtual Result<LockStatus> resume(const Requests& requests, const std::string& owner) = 0;
-  // Stops renewing parked tokens without removing them. Called when they are lost or another process has adopted them,
-  // and at shutdown, after which another process can still adopt them until they expire.
+  // Stops renewing the tokens that park() has offered to other processes, without removing them. Called when they are
+  // lost or another process has taken them over. Also called at shutdown, after which another process can still take
+  // them over until they expire.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
-  // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
-  // missing, or if another process has adopted it and may still be running.
-  // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
-  // tokens do not provide, such as a tree lock where the token is for an exact lock.
+  // Takes over (adopts) the tokens of a lock set that another process has handed off, and returns their locks. Returns
+  // nothing if a token is missing, or if some other process has already adopted it and may still be running.
+  // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the tokens do not provide, such as a
+  // tree lock where the token locks only the path.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
 
  private:

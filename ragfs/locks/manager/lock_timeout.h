@@ -27,7 +27,7 @@ class LockTimeout {
       extended_ = Deadline::in_ms(kExtensionMs);
       orphan_owner_ = conflict.owner;
     } else if (conflict.owner == orphan_owner_) {
-      extended_ = Deadline::at_ns(0);  // the token was renewed or adopted, so its holder is running
+      extended_ = Deadline::at_ns(0);  // the token was renewed or taken over, so its holder is running
     }
   }
 
@@ -36,9 +36,9 @@ class LockTimeout {
   }
 
  private:
-  // After each conflict with a possible orphan, the acquisition keeps waiting for at least this long. That is longer
-  // than any polling interval, so the wait lasts until the orphan expires. It also gives the other calls that have
-  // waited for the same orphan time to take and release the lock in turn.
+  // After each conflict with a token that a killed process may have left, the acquisition keeps waiting for at least
+  // this long. That is longer than any polling interval, so the wait lasts until that token expires. It also gives the
+  // other calls that have waited for the same token time to take and release the lock in turn.
   static constexpr int64_t kExtensionMs = 5'000;
 
   Deadline requested_;

@@ -11,10 +11,10 @@
 
 namespace ragfs {
 
-// On a local disk, a token names its process with a suffix after the owner ID, except while it is offered for adoption.
-// That suffix is one of these two strings, followed by KernelLocks::name().
+// On a local disk, a token names its process with a suffix after the owner ID, except while it is offered to a new
+// holder. That suffix is one of these two strings, followed by KernelLocks::name().
 inline constexpr std::string_view kHolderMark = "~holder-";    // the process that acquired the lock
-inline constexpr std::string_view kAdopterMark = "~adopter-";  // a process that adopted it
+inline constexpr std::string_view kAdopterMark = "~adopter-";  // a process that took the lock over from another holder
 
 // The proven state of the process that a token names. A suspended process (SIGSTOP) counts as running.
 enum class HolderState : uint8_t { unknown, running, exited };

@@ -10,7 +10,8 @@
 
 namespace ragfs {
 
-// Exists for the duration of one wait. Waits do not nest. Create and destroy it with no mutex held.
+// An object of this class exists while its thread waits for a path lock. Waits do not nest. Create and destroy the
+// object with no mutex held.
 class LockWait {
  public:
   // While it exists, calls `on_wait(true)` before each wait of this thread, and `on_wait(false)` after it.

@@ -10,7 +10,7 @@ namespace ragfs {
 
 LockConflict OwnerLockTable::conflict_with(std::string_view path, const Entry& entry) {
   if (!entry.lock_path.empty()) return {entry.lock_path, entry.owner, entry.tree};
-  // An automatic lock has no lock_path, so the name is derived from the locked path.
+  // The lock of a single mutation records no lock file (lock_path), so derive that file's name from the locked path.
   return {entry.tree ? directory_lock_path(path) : sidecar_lock_path(path), entry.owner, entry.tree};
 }
 

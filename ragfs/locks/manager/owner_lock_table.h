@@ -19,7 +19,7 @@ class OwnerLockTable {
   // Returns a lock of another owner that conflicts with a request.
   std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner);
   std::optional<LockConflict> conflict(const std::vector<LockRequest>& requests, std::string_view owner);
-  // Does not check for conflicts. An owner may add a lock several times, and must remove it as often.
+  // Adds the locks without checking for conflicts. An owner may add a lock several times, and must remove it as often.
   void add(const std::vector<LockRequest>& requests, const std::string& owner);
   void remove(const std::vector<LockRequest>& requests, std::string_view owner);
 
@@ -36,7 +36,7 @@ class OwnerLockTable {
   };
 
   static LockConflict conflict_with(std::string_view path, const Entry& entry);
-  // These return a lock of another owner than `owner`.
+  // These methods return a lock of an owner other than `owner`: on `path`, on a tree above it, or below `dir`.
   std::optional<LockConflict> lock_at(std::string_view path, std::string_view owner) const;
   std::optional<LockConflict> tree_lock_above(std::string_view path, std::string_view owner) const;
   std::optional<LockConflict> lock_below(const std::string& dir, std::string_view owner) const;

@@ -30,7 +30,7 @@ class RenewalQueue {
 
   ~RenewalQueue() { stop(); }
 
-  // Does nothing if the previous renewal of that file has not ended.
+  // Queues the renewal of a lock file. Does nothing if the previous renewal of that file has not ended.
   void add(Renewal renewal);
   // Waits until all renewals have ended, the deadline, or an interrupt.
   void wait(Deadline deadline);

@@ -13,12 +13,14 @@ namespace {
 
 using redis::RespValue;
 
-// This is longer than the timeout of a cache lookup. A failed lookup can read the backend instead, but a lock cannot.
+// The timeout of a Redis call for path locks. It is longer than that of a cache lookup, because a failed lookup can
+// fall back to the backend, whereas a lock has no fallback.
 constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
-// In the scripts, `holder` is the owner field of a token, including any adopter suffix. A token from before `oldest` is
-// stale. Every write extends the lifetime of the hash to twice the expiry, so Redis deletes only abandoned hashes.
+// In the Lua scripts below, `holder` is the owner field of a token, including the suffix of a process that has taken
+// the token over. A token from before the time `oldest` is stale. Every write extends the lifetime of the Redis hash
+// that holds the token to twice a token's lifetime, so Redis deletes only hashes that are no longer used.
 
 // KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
 // Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one, or by the
@@ -79,8 +81,9 @@ end
 return {removed, time[1] * 1e6 + time[2]}
 )lua";
 
-// Removes the owner's tokens, except those that another store has adopted.
-// KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, the paths, then a time in microseconds.
+// Removes the owner's tokens, except those that another RedisLockStore has taken over.
+// KEYS: one hash per path. ARGV: owner, the suffix with which we mark the tokens that we take over, minimum age in ms,
+// the paths, then a time in microseconds.
 // Tokens written after that time are kept, because this may be a delayed copy of a request, and the owner may have
 // acquired them again. Returns the time of the newest such token, or 0.
 constexpr std::string_view kDropScript = R"lua(
@@ -99,9 +102,11 @@ end
 return newest
 )lua";
 
-// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, a holder that has exited or "",
-// then the mode: "adopt", or "query" to change nothing. Returns the kinds, or nothing if a token is missing.
-// If another store has adopted a token that is not stale, returns its holder as a string.
+// Takes over (adopts) the tokens of a handed-off lock set, by appending our suffix to their owner.
+// KEYS: one hash per path. ARGV: owner, owner with our suffix, expiry in ms, the paths, a holder that has exited or "",
+// then the mode: "adopt", or "query" to change nothing.
+// Returns each token's kind (E for the path alone, T for its subtree), or nothing if a token is missing. If another
+// RedisLockStore has adopted a token that is not stale, returns that token's holder as a string.
 constexpr std::string_view kAdoptScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
@@ -122,10 +127,12 @@ end
 return kinds
 )lua";
 
-// KEYS: one per token. ARGV: expiry in ms, adopter suffix, mode, then path, owner and expected token ("" = any of the
-// owner) of each. Mode "park" removes the suffix from the owner, "resume" adds it, and "renew" leaves it as it is.
-// A token with this store's suffix is always ours. A token without a suffix may have been adopted by upstream, or
-// adopted and parked again by another store, so it must also equal the expected token if one is given.
+// Renews tokens. The suffix after a token's owner ID names the RedisLockStore that has taken the token over.
+// KEYS: one hash per token. ARGV: expiry in ms, our suffix, mode, then for each token its path, its owner and its
+// expected value ("" = any token of the owner). Mode "park" removes our suffix, which offers the token to other
+// processes. "resume" adds the suffix, and "renew" leaves it as it is.
+// A token with our suffix is always ours. A token without a suffix may have been taken over by OpenViking's own module,
+// or taken over and offered again by another process, so it must also equal the expected value if one is given.
 // Returns two values per token: the new token ("" = lost), and 1 if the old one was stale.
 constexpr std::string_view kRenewScript = R"lua(
 local time = redis.call('TIME')
@@ -329,9 +336,9 @@ bool RedisLockStore::forget_release(const std::string& path, const std::string& 
   return std::erase_if(pending_releases_, matches) > 0;
 }
 
-// A token whose release failed would block this process until the next retry_releases(), so acquire() removes it at
-// once. drop() needs no minimum age here: the caller's conflicting lock is already in LockManager's table, so the
-// token's owner cannot acquire the path again meanwhile.
+// A token whose release failed would block this process until the next retry_releases(), so acquire() calls this method
+// to remove it at once. The token's owner cannot acquire the path again meanwhile, because the caller's conflicting
+// lock is already in LockManager's table. drop() can therefore remove the token whatever its age.
 bool RedisLockStore::finish_release(const LockConflict& conflict) {
   {
     const MutexLock lock(mutex_);
@@ -351,11 +358,12 @@ void RedisLockStore::retry_releases(const Cancellation& stop) {
       if (pending_releases_.empty()) return;
       pending = pending_releases_.front();
     }
-    // The minimum age protects a token that the same owner has acquired since.
+    // Remove the token only if it is older than the failed release, because its owner may have acquired it again since.
     const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
     if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    // Keep an entry that was queued later for this path, because drop() may have skipped its token as too young.
+    // Erase the finished release from the queue. Keep a release of the same path that was queued later, because drop()
+    // may have skipped its token as too young.
     std::erase_if(pending_releases_, [&](const PendingRelease& other) {
       return other.path == pending.path && other.owner == pending.owner && other.since_ns <= pending.since_ns;
     });
@@ -387,7 +395,8 @@ Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::st
     const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
     if (was_stale) {
       const Requests renewed = {{batch[i].path, before[i].tree, {}}};
-      // Give up the token if a conflicting lock exists, and also if the search fails. In the second case, it expires.
+      // The token was stale, so another process may have taken a conflicting lock. Give up our lock if that has
+      // happened, or if the search for such a lock fails. After a failed search, our token is left to expire.
       if (!is_free(drop_if_contested(renewed, batch[i].owner))) token.clear();
     }
     record_renewal(batch[i], before[i], std::move(token), start_ns);
@@ -401,8 +410,8 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
   for (size_t i = 0; i < batch.size(); ++i) {
     const Held* const held = find(batch[i].path, batch[i].owner);
     if (held == nullptr) continue;
-    // If all references are parked, treat any change to the token as an adoption, because upstream adopts a token
-    // without changing its owner.
+    // If all locks that use the token have been handed off, any change to it means that another process has taken it
+    // over. Comparing the owner is not enough, because OpenViking's own module does not change it in a takeover.
     if (held->parked == held->grants.size()) states[i].expected = held->token;
     states[i].tree = held->tree;
     states[i].renewed_ns = held->renewed_ns;
@@ -462,7 +471,7 @@ std::vector<RedisLockStore::Renewal> RedisLockStore::tokens_with_users(const Req
   std::vector<Renewal> tokens;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    const Held* const held = find(request.path, owner);  // the grant may just have been released
+    const Held* const held = find(request.path, owner);  // the lock may just have been released
     if (held != nullptr && held->grants.size() == held->parked + users) tokens.push_back({request.path, owner});
   }
   return tokens;
@@ -474,12 +483,13 @@ void RedisLockStore::finish_parking(const Requests& requests, const std::string&
 }
 
 LockStore::Parked RedisLockStore::park(const Requests& requests, const std::string& owner) {
-  // Do not offer a token that another job of this process still uses, because another process could then adopt it and
-  // take the lock from that job.
+  // Do not offer a token to other processes while another job of this process still uses it. One of them could then
+  // take it over, and that job would lose the lock.
   const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
   const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park") == LockStatus::held;
   {
-    // LockManager parks the lock set even if the renewal failed, and later calls resume() or stop_renewing().
+    // Count the locks as handed off (parked) even if the renewal failed. LockManager does the same, and later calls
+    // resume() or stop_renewing() for them.
     const MutexLock lock(mutex_);
     for (const LockRequest& request : requests) {
       if (Held* const held = find_granted(request, owner)) ++held->parked;
@@ -543,8 +553,8 @@ Result<std::optional<RedisLockStore::Requests>> RedisLockStore::run_adopt(const 
 }
 
 Result<std::optional<RedisLockStore::Requests>> RedisLockStore::adopt(const LockHandoff& handoff) {
-  // First check, without changing the tokens, that they lock everything in `handoff.covered`. A rejected handoff then
-  // leaves the tokens for another adopter.
+  // First check, without changing the tokens, that they lock everything that the sender claims (`handoff.covered`). If
+  // they do not, the tokens then remain available for another process to take over.
   const auto offered = run_adopt(handoff, "query");
   if (!offered || !*offered) return offered;
   RAGFS_RETURN_IF_ERROR(check_claims(handoff, **offered));

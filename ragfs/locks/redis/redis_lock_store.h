@@ -39,7 +39,8 @@ class RedisLockStore final : public LockStore {
 
   RedisLockStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
 
-  // Errors also: invalid_argument for a tree that spans hashes.
+  // Besides the errors of LockStore::acquire(), returns invalid_argument for a tree lock of `/` or `/local`, whose
+  // paths are spread over several Redis hashes.
   LockOutcome acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
@@ -60,8 +61,8 @@ class RedisLockStore final : public LockStore {
     std::set<uint64_t> grants;  // the grant_id of each unreleased request (a "reference") that uses the token
     bool tree = false;          // kind T, which locks the subtree; otherwise kind E (exact)
     int64_t renewed_ns = 0;     // wall clock before the last successful renewal
-    uint32_t parked = 0;        // the number of references that wait for adoption
-    std::string token;          // as last written; "" = unknown
+    uint32_t parked = 0;        // how many of `grants` have been handed off and wait for a new holder
+    std::string token;          // the token's text as it was last written; "" = unknown
   };
   struct Renewal {
     std::string path;
@@ -78,47 +79,56 @@ class RedisLockStore final : public LockStore {
     std::string owner;
     int64_t since_ns = 0;
   };
-  std::string key_of(std::string_view path) const;  // "{SERVICE}:ov:pathlock:SCOPE:tokens"
-  // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
+  // Returns the key of the Redis hash that holds the token of `path`: "{SERVICE}:ov:pathlock:SCOPE:tokens".
+  std::string key_of(std::string_view path) const;
+  // Runs a Lua script on the Redis hashes that hold the tokens of `paths`. All scripts are idempotent and may be
+  // retried. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
-  // `mode` is "acquire", "query", "query_all" or "check"; see kAcquireScript.
+  // Runs kAcquireScript, which searches for a lock that conflicts with `requests`. With the `mode` "acquire", it also
+  // takes the locks. The script's comment explains the modes "query", "query_all" and "check", which take none.
   LockOutcome run_acquire(const Requests& requests, const std::string& owner, std::string_view mode);
-  // Returns the locks of the handoff's tokens. `mode` is "adopt" or "query"; see kAdoptScript.
+  // Takes over the tokens of a handed-off lock set if `mode` is "adopt", or only reads them if it is "query". Returns
+  // the locks that those tokens represent.
   Result<std::optional<Requests>> run_adopt(const LockHandoff& handoff, std::string_view mode);
-  // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
+  // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" (also offers them to other
+  // processes) or "resume" (also takes them back).
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   std::vector<BeforeRenewal> states_before(std::span<const Renewal> batch);
-  // Call this after renewing or adopting tokens that may have been stale, because upstream can take a conflicting lock
-  // without removing a stale token. If there is such a lock, removes our tokens and returns the conflict.
+  // Call this after renewing or taking over tokens that may have been stale, because OpenViking's own module can take a
+  // conflicting lock without removing a stale token. If there is such a lock, removes our tokens and returns the
+  // conflict.
   LockOutcome drop_if_contested(const Requests& requests, const std::string& owner);
   // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
   void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
   // Renews the tokens of one owner. The result is `held` only if all of them are.
   Result<LockStatus> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
-  // Returns the held tokens of `requests` for which the number of references that are not parked is exactly `users`.
+  // Returns the held tokens of `requests` that exactly `users` locks of this process still use. A lock that has been
+  // handed off does not count as a user.
   std::vector<Renewal> tokens_with_users(const Requests& requests, const std::string& owner, uint32_t users);
-  // Offers a token of `requests` for adoption, by removing this store's suffix, if all its remaining references are
-  // parked.
+  // Offers each token of `requests` to other processes, by removing our suffix from its owner, if all the remaining
+  // locks that use it have been handed off.
   void finish_parking(const Requests& requests, const std::string& owner);
-  // Adds a reference to a token that Redis confirmed after `start_ns`.
+  // Records in held_ that `request` uses the token of its path. Redis has confirmed that token after `start_ns`.
   Held& attach(const LockRequest& request, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
-  // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
-  // only parked references.
+  // Records that `requests` no longer use their tokens, and returns the paths of the tokens that are now unused. If
+  // `parked` is true, this applies only to requests that have been handed off.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   std::vector<Renewal> held_tokens(const Requests& requests, const std::string& owner);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
-  // Returns nullptr if the token that was granted to `request` is lost, even if the owner has a newer one.
+  // Returns the state of the token that was granted to `request`. Returns nullptr if that token is lost, even if the
+  // owner has since locked the path again.
   Held* find_granted(const LockRequest& request, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the tokens of `owner` that are at least `min_age_ms` old. A retried release uses the minimum age to keep a
   // token that the owner has acquired again since the first attempt. Returns false if the tokens may remain, for
   // example because Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
-  // Queues the tokens for retry_releases(). A token that does not fit in the queue is left to expire.
+  // Queues tokens that could not be removed, so that retry_releases() tries again. A token that does not fit in the
+  // queue is left to expire.
   void release_later(const std::vector<std::string>& paths, const std::string& owner);
   // Removes the entries that release_later() has queued for this path and owner. Returns whether there were any.
   bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
-  // Removes the conflicting token if it was passed to release_later(). Returns whether it did.
+  // If the conflicting token is one of ours whose release has failed, removes it now. Returns whether it did.
   bool finish_release(const LockConflict& conflict);
   void retry_releases(const Cancellation& stop);
 
@@ -132,7 +142,7 @@ class RedisLockStore final : public LockStore {
   const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
-  std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
+  std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // failed releases; renew_all() retries them
   std::atomic<uint64_t> stale_removed_{0};
   // The server's time in a recently acquired token. drop() passes it to kDropScript, which keeps newer tokens. It is
   // never ahead of the server's clock, so a delayed copy of that request cannot remove a token that was acquired later.
