@@ -71,7 +71,8 @@ class KnownLockFiles final : public LockFileCache {
   void on_removed(PathView file, Stamp commit);
   // Removes the lock file if it holds `token`, like the backend's compare_and_remove(), but omits the GET if the file
   // is known to hold that token. `ctx` must hold the removal's IntentLock, which keeps other processes from removing
-  // the enclosing tree. Otherwise one could do so and lock the path again between our check of the log and our DELETE.
+  // the enclosing tree. Otherwise another process could remove that tree and lock the path again between our check of
+  // the log and our DELETE.
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView file, std::string_view token);
 
  private:

@@ -10,7 +10,7 @@
 namespace ragfs {
 namespace {
 
-// Whether a lock file could not be created because of its own path. In a batch, only that item need fail then.
+// Whether a lock file could not be created because of its own path. The other paths of a batch may still be valid.
 bool is_lock_path_error(const Error& error) {
   return is_absence(error.code) || error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
 }

@@ -119,8 +119,8 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
   if (entry.kind == PathLockKind::subtree) {
     blocker = predecessor(entry.chain.back());
   } else {
-    // Among the conflicting earlier requests, prefer to wait for the one directly before ours in the list. It is
-    // granted last, so our request has to be checked again less often.
+    // An exact request prefers to wait for the latest of the earlier exact requests for its path. That request is
+    // granted after the others, so the waiter has to be checked again less often.
     blocker = entry.kind == PathLockKind::exact ? predecessor(entry.at) : earlier_front(own->exact, ticket);
     if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = earlier_front(own->shared, ticket);
     if (blocker == nullptr) blocker = earlier_front(own->subtree, ticket);

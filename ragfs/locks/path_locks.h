@@ -50,7 +50,7 @@ class PathLocks {
   LockManager& manager() { return state().manager; }
   // Whether this process has any lock set. Unlike manager(), this method never waits for running mutations.
   bool has_lock_sets() const;
-  // Returns the object that manages the lock files, or nullptr unless pathlock.provider is `filesystem`.
+  // Returns the object that manages the lock files if pathlock.provider is `filesystem`, and otherwise nullptr.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 
   // The path locks that hold() has taken for one mutation. The destructor releases them.

@@ -38,8 +38,8 @@ Result<std::optional<LockStore::Requests>> adopt_or_wait(
     const LockOutcome found = store.find_holder(locks);
     RAGFS_RETURN_IF_ERROR(found);
     // Try to take over (adopt) the tokens after find_holder() has looked for their holder, not before. A token may
-    // expire, or its holder may offer it for adoption again, just before find_holder() reads it. Only a later attempt
-    // is sure to see that change too.
+    // expire, or its holder may offer it for adoption again, just before find_holder() reads it. Only an attempt after
+    // that read is sure to see that change too.
     adopted = store.adopt(handoff);
     if (!adopted || *adopted || !*found) return adopted;
 

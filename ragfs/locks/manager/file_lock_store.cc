@@ -20,8 +20,8 @@ using Update = LockFileIo::Update;
 
 namespace {
 
-// The number of attempts that create_all() makes when it races with another process for the same lock files. Together,
-// the attempts last longer than that process needs to remove its files.
+// How often create_all() retries if it has created the first lock file of a batch, but a competing process has created
+// another. Together, the retries last longer than that process needs to remove its files.
 constexpr int kBatchRaceAttempts = 3;
 
 }  // namespace
@@ -330,7 +330,7 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
 
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
   file.on_rewrite_begun(next);
-  // While the token is offered to other processes, any change to it means that one of them has taken over the lock.
+  // While the token is offered to other processes, treat any change to the token as a takeover by one of them.
   // Comparing the owner is not enough, because OpenViking's own module takes over a token without changing its owner.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
@@ -518,7 +518,8 @@ bool FileLockStore::is_adoptable(const std::string& file, const LockToken& token
   // A token that still names the process that acquired the lock can be taken over too, because the receiver of a job
   // may call adopt() before the sender has offered the lock set with park().
   if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
-  if (token.suffix() == adopter_suffix_in(file)) return true;  // this process has already taken it over
+  // A second job may share a token that this process has already taken over; see LockManager::find_handoff().
+  if (token.suffix() == adopter_suffix_in(file)) return true;
   return has_dead_holder(file, token);
 }
 

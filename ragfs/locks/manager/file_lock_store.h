@@ -123,7 +123,8 @@ class FileLockStore final : public LockStore {
   };
   // Call this before removing or renaming `dir`. The result keeps the locks whose files are inside `dir` valid
   // meanwhile.
-  // Errors: as acquire(); lock_conflict if a process that is trying to lock the same tree does not give up in time.
+  // Errors: as acquire(); lock_conflict if another process is trying to lock `dir` or a tree above it, and does not
+  // give up in time.
   Result<Removal> begin_removal(PathView dir);
 
  private:
@@ -189,8 +190,8 @@ class FileLockStore final : public LockStore {
   std::map<GrantKey, References>::const_iterator first_grant_of(const std::string& owner) const RAGFS_REQUIRES(mutex_) {
     return grants_.lower_bound({owner, 0, "", false, ""});
   }
-  // Creates the lock file with LockFileIo::create(). If a lock set with this file has been offered to other processes,
-  // it also makes the LockFileCache forget the new token, because one of them could take that token over unnoticed.
+  // Creates the lock file with LockFileIo::create(). If a lock set that was passed to a new holder names this file, it
+  // also makes the LockFileCache forget the new token, because another process could take that token over unnoticed.
   Result<void> create_file(const File& file, const LockToken& token, bool make_parents);
   void forget_offers_unless_granted(const std::string& owner);
   // Returns the lock files of `requests`.
@@ -247,7 +248,7 @@ class FileLockStore final : public LockStore {
   // The last step of rewrite(), after the token was written. If the previous token had expired or the file was missing
   // (HeldLockFile::has_gap()), searches for conflicts again, and returns `lost` if there is one.
   LockStatus confirm(File& file, Written written);
-  // Handles the loss of the lock to another process: stops tracking `file` with forget(), and returns `lost`.
+  // Gives up a lock that another process may have taken: stops tracking `file` with forget(), and returns `lost`.
   LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
@@ -264,8 +265,8 @@ class FileLockStore final : public LockStore {
   // Neither files_ nor grants_ needs a size limit, because they grow only with the locks that LockManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
-  // For each owner, the lock files that have been offered to other processes; expect_adoption() adds them. An owner's
-  // entry is erased when that owner releases its last lock.
+  // For each owner, the lock files that another process may take over, because a lock set with these files was or will
+  // be passed on. expect_adoption() adds them. An owner's entry is erased when grants_ has no more locks of that owner.
   std::map<std::string, std::set<std::string>> offered_names_ RAGFS_GUARDED_BY(mutex_);
   RenewalQueue renewals_;
 };

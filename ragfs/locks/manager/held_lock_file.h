@@ -82,8 +82,8 @@ class HeldLockFile {
   // Records that a renewal has not written the file, because its directory is being removed.
   void on_rewrite_skipped(int64_t start_ns);
   void on_rewrite_begun(const LockToken& next);
-  // Records that a renewal has found the lock file missing, after its directory was removed or the disk was full. The
-  // next token that is written must therefore be followed by a new search for conflicts (has_gap()).
+  // Records that a renewal has found the lock file missing, because its directory was removed or renamed, or the disk
+  // was full. The next token that is written must therefore be followed by a new search for conflicts (has_gap()).
   void on_found_missing(int64_t start_ns);
   // Records that the lock is no longer held, and releases the kernel lock that replaced the file on a full disk. The
   // second lock file beside a removed directory (`guard`) is kept until the last reference is dropped, because a write
@@ -102,8 +102,8 @@ class HeldLockFile {
   // Whether the token has been stale or missing at some time since confirmed_ns(). During such a gap, it did not
   // exclude other processes.
   bool has_gap(int64_t now_ns, int64_t expire_ms) const { return now_ns - confirmed_ns_ > expire_ms * kNsPerMs; }
-  // The time of the last renewal that could write no token, because the lock file's directory was removed or being
-  // removed, or the disk was full.
+  // The time of the last renewal that could write no token, because of a removal or rename of the lock file's
+  // directory, or because the disk was full.
   int64_t displaced_renewal_ns() const { return displaced_renewal_ns_; }
   // The time of the last renewal, whether or not it wrote a token: the later of confirmed_ns() and
   // displaced_renewal_ns(). 0 once the lock has ended.

@@ -16,8 +16,8 @@
 namespace ragfs {
 namespace {
 
-// KernelLocks sets its fcntl() locks on the root directory at the offsets from 5 * 2^60 up to 7 * 2^60. The cache locks
-// offsets below 2^62 to show that a process is present, so the two ranges do not overlap.
+// KernelLocks sets its fcntl() locks on the root directory at the offsets from 5 * 2^60 up to 7 * 2^60. They do not
+// overlap the offsets below 2^62, whose locks tell the cache which processes are present.
 constexpr off_t kRangeBytes = off_t{1} << 60;
 constexpr off_t kFirstProcessByte = 5 * kRangeBytes;
 constexpr off_t kFirstSubstituteByte = 6 * kRangeBytes;

@@ -28,16 +28,16 @@ namespace ragfs {
 
 class KernelLocks {
  public:
-  // Opens the byte locks of the directory `root_fd`, and does not keep that descriptor. Returns nullptr if a system
-  // call fails. Also returns nullptr on a non-local file system, where equal device and inode numbers do not prove that
-  // two processes see the same locks.
+  // Creates this process's KernelLocks for the directory `root_fd`, without keeping that descriptor. Returns nullptr if
+  // a system call fails. Also returns nullptr on a non-local file system, where equal device and inode numbers do not
+  // prove that two processes see the same locks.
   static std::shared_ptr<KernelLocks> open(int root_fd);
 
   // Returns "SCOPE-OFFSET", which identifies this process. SCOPE is a hash of the boot ID and the root directory, and
   // OFFSET is the byte that this process has locked.
   const std::string& name() const { return name_; }
   // Returns whether the process whose name() is `name` is running or has exited. The result is `unknown` if that name
-  // was made for another boot of the kernel or another root directory.
+  // was made on another machine, before the last boot, or for another root directory.
   HolderState state_of(std::string_view name) const;
 
   // A path lock that consists of kernel locks instead of a lock file. Only one thread at a time may use the object. The

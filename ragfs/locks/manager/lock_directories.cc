@@ -5,8 +5,8 @@
 namespace ragfs {
 
 Result<void> make_marker_parents(FileSystem& fs, const Context& ctx, PathView path) {
-  // Only object stores need this step. The in-memory backend kvfs also has directories that exist only through their
-  // files, but it is private to this process, and its mkdir() would create a key.
+  // Only object stores need directory markers (objects named "dir/"). The in-memory backend kvfs also has directories
+  // that exist only through their files, but it is private to this process, and its mkdir() would create a key.
   if (!fs.traits().has_implicit_directories() || fs.traits().process_local) return {};
   // Call FileSystem's own ensure_parent_dirs(), which uses stat() and mkdir(). An object store's override of that
   // method creates nothing.

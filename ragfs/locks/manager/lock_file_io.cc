@@ -25,8 +25,8 @@ namespace {
 // longer than this was left by a crash, and is stale.
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
 // If a lock file has no valid token, or the token's time is in the future, the file's modification time gives its age.
-// If that time is itself more than this far in the future, no running holder can have written the file. Such a file
-// counts as stale, because it would otherwise never expire.
+// If the modification time is more than this far in the future, no running holder can have written the file. Such a
+// file counts as stale, because it would otherwise never expire.
 constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // The maximum number of pages in one recursive listing. The directories that it does not reach are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
@@ -358,9 +358,9 @@ LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content
   const std::string_view text = content->view();
   const Result<LockToken> token = parse_lock_token(text);
   if (token) {
-    // A token that this process has given up, or whose holder has exited, is stale even if it has not expired. Handle
-    // it before comparing the owners, because the leftover file would also keep its own owner from creating the lock
-    // file again.
+    // A token is stale before it expires if this process has given it up, or if it names the process that acquired the
+    // lock and that process has exited. Handle such a token before comparing the owners, because the leftover file
+    // would also keep its own owner from creating the lock file again.
     const bool abandoned = stale != StaleTokens::count && is_abandoned(file.path.text(), *token);
     if (abandoned && dismiss_stale(file, text, token->tree, stale)) return std::nullopt;
     if (token->owner_id() == owner) return std::nullopt;
@@ -457,9 +457,9 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
   for (const LockTarget& target : targets) {
     for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
          at = parent_of_locked(at)) {
-      // A directory can have a lock file inside it, and another beside it (the sidecar). Its holder creates the sidecar
-      // before removing the directory. So read the inner file first: if that is already gone, the sidecar exists, and
-      // the lock is not missed.
+      // A directory can have a lock file inside it, and another beside it (the sidecar). The holder of the directory's
+      // lock creates the sidecar before removing the directory. So read the inner file first: if that is already gone,
+      // the sidecar exists, and the lock is not missed.
       candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
       if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
     }
@@ -503,7 +503,8 @@ LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owne
     return LockConflict{.lock_path = dir, .is_running = true};
   }
   auto below = lock_files_below(dir);
-  if (!below && is_link(dir)) return std::nullopt;  // a symbolic link has no lock files below it
+  // Ignore a failed listing of a symbolic link. A link that loops or leaves the mount has no lock files below it.
+  if (!below && is_link(dir)) return std::nullopt;
   RAGFS_RETURN_IF_ERROR(below);
   std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
   return check_all(*below, owner, stale);

@@ -94,9 +94,9 @@ class LockFileIo {
   // `token`.
   HolderState holder_of(std::string_view file, const LockToken& token) const;
 
-  // Searches for another owner's lock on the path of any target, or its tree lock on an ancestor of such a path. Reads
-  // each lock file once. Skips a target's own lock file if we have created it, because check_created() reads it, and
-  // also if the target has `is_presumed_absent` set.
+  // Searches for another owner's lock on the path of any target, or for another owner's tree lock on an ancestor of
+  // such a path. Reads each lock file once. Skips a target's own lock file if we have created it, because
+  // check_created() reads it, and also if the target has `is_presumed_absent` set.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
   // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
@@ -189,8 +189,8 @@ class LockFileIo {
   // says to remove or ignore expired tokens. `token` is the result of parsing the file's content `text`.
   LockOutcome conflict_unless_expired(const Location& file, std::string_view text, const Result<LockToken>& token,
                                       StaleTokens stale);
-  // Removes, ignores or counts a stale lock file, as `stale` selects. `text` is the file's content. Returns true if the
-  // file no longer counts as a conflict.
+  // Removes a stale lock file, ignores it, or treats it as a conflict, as `stale` selects. `text` is the file's
+  // content. Returns true if the file no longer counts as a conflict.
   bool dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale);
   LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;

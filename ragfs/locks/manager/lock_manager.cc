@@ -22,8 +22,8 @@ namespace {
 // Bounds of the mean polling interval for locks that other processes hold.
 constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
-// The polling interval of a waiting thread while another thread already polls the same lock. It cannot stop polling
-// altogether, because the lock may have changed so that it now blocks only that other thread.
+// The polling interval of a waiting thread while another thread already polls the same lock. The waiting thread cannot
+// stop polling altogether, because the lock may have changed so that it now blocks only that other thread.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLockSet = 16;
 constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // the time that ~LockManager() has for all lock sets together

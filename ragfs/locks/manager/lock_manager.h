@@ -238,7 +238,8 @@ class LockManager {
   Result<void> start_renewal();
   Deadline next_renewal() const;
   Deadline renew_all();
-  // Erases the lock sets that this process has handed off and another process has since taken over.
+  // Erases the lock sets that this process has handed off and whose tokens it no longer holds, normally because another
+  // process has taken them over.
   Deadline erase_lost_handoffs();
   // Returns the ID (lease_ref) of the lock set in this process that `handoff` refers to, or "" if the tokens must be
   // taken over from the LockStore instead. Errors: as adopt().
@@ -246,8 +247,8 @@ class LockManager {
   // job then has its own handoff for the same locks. As in OpenViking's own module, both jobs get the locks: the result
   // for the second handoff is "", and the two lock sets then share the tokens.
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
-  // Takes over the lock set that `handoff` describes. The caller, adopt(), has ensured that no other thread is doing
-  // so.
+  // Takes over the lock set that `handoff` describes. The caller, adopt(), has ensured that no other thread is
+  // processing the same `handoff`.
   Result<LockSetRef> adopt_once(const LockHandoff& handoff);
   // Takes over the lock set `lease_ref`, which this process itself has handed off, by replacing it with a new lock set.
   // `source` is a copy of the old lock set, whose state is State::adopting.
@@ -287,7 +288,8 @@ class LockManager {
   std::unordered_map<std::string, LockSet, TextHash, std::equal_to<>> lock_sets_ RAGFS_GUARDED_BY(mutex_);
   // The lock paths that waiting threads are polling, at most one per thread; see retry_until().
   std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the lock sets that adopt() is now taking over
+  // One key for each LockHandoff that a running adopt() call is processing, so that a second call for it is refused.
+  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
   // erase_lost_handoffs() has its own task, because it may have to wait for a lock file whose storage hangs, and that

@@ -21,8 +21,8 @@ std::string directory_lock_path(std::string_view dir);
 // sanitized and truncated.
 std::string sidecar_lock_path(std::string_view path);
 // Returns the lock file of `path` as OpenViking's own module reports it to a lock set's holder: directory_lock_path()
-// if `is_dir` is true, and otherwise sidecar_lock_path(). The only difference is that the latter starts with "//" if it
-// is in the root directory.
+// if `is_dir` is true, and otherwise sidecar_lock_path(). In the second case, it adds an extra leading slash if the
+// lock file is in the root directory.
 std::string lock_set_file_path(std::string_view path, bool is_dir);
 // Returns the path that the lock file `file` protects. The result is wrong if sidecar_lock_path() sanitized or
 // truncated the file name, so callers must verify it.

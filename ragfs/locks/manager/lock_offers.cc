@@ -23,9 +23,9 @@ void FileLockStore::expect_adoption(const std::string& owner) {
   for (const std::string& name : names) io_.forget_token(name);
 }
 
-// If a lock set with this file was offered to other processes earlier, one of them can still take over any token of the
-// same owner in the file, even after the file has been created again. The LockFileCache must therefore forget the new
-// token too.
+// If a lock set with this file was passed to a new holder earlier, the receiving process can still take over any token
+// of the same owner in the file, even after the file has been created again. The LockFileCache must therefore forget
+// the new token too.
 Result<void> FileLockStore::create_file(const File& file, const LockToken& token, bool make_parents) {
   const auto is_offered = [&] {
     const MutexLock lock(mutex_);

@@ -15,8 +15,8 @@ namespace {
 
 bool file_depends_on_kind(const LockRequest& request) { return request.is_lock_set() || request.tree; }
 
-// Records in `request` whether its path is a directory, and for a lock set which lock file follows from that. `kind` is
-// empty if the path is missing.
+// Records in `request` whether its path is a directory. For a lock set, also chooses the lock file accordingly. `kind`
+// is empty if the path is missing.
 void set_kind(LockRequest& request, std::optional<FileKind> kind) {
   const bool is_directory = kind == FileKind::directory;
   request.hints.is_directory = is_directory;

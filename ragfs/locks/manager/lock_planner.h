@@ -21,7 +21,7 @@
 
 namespace ragfs {
 
-// The methods that read or search lock files return the errors of LockFileIo.
+// Unless stated otherwise, the methods of this class return the errors of LockFileIo.
 class LockPlanner {
  public:
   // `io` must outlive the object.

@@ -410,8 +410,9 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
   for (size_t i = 0; i < batch.size(); ++i) {
     const Held* const held = find(batch[i].path, batch[i].owner);
     if (held == nullptr) continue;
-    // If all locks that use the token have been handed off, any change to it means that another process has taken it
-    // over. Comparing the owner is not enough, because OpenViking's own module does not change it in a takeover.
+    // If all locks that use the token have been handed off, treat any change to the token as a takeover by another
+    // process. Comparing the owner is not enough, because OpenViking's own module does not change the owner in a
+    // takeover.
     if (held->parked == held->grants.size()) states[i].expected = held->token;
     states[i].tree = held->tree;
     states[i].renewed_ns = held->renewed_ns;
@@ -483,8 +484,8 @@ void RedisLockStore::finish_parking(const Requests& requests, const std::string&
 }
 
 LockStore::Parked RedisLockStore::park(const Requests& requests, const std::string& owner) {
-  // Do not offer a token to other processes while another job of this process still uses it. One of them could then
-  // take it over, and that job would lose the lock.
+  // Do not offer a token to other processes while another job of this process still uses it. Another process could then
+  // take the token over, and that job would lose the lock.
   const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
   const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park") == LockStatus::held;
   {
@@ -554,7 +555,7 @@ Result<std::optional<RedisLockStore::Requests>> RedisLockStore::run_adopt(const 
 
 Result<std::optional<RedisLockStore::Requests>> RedisLockStore::adopt(const LockHandoff& handoff) {
   // First check, without changing the tokens, that they lock everything that the sender claims (`handoff.covered`). If
-  // they do not, the tokens then remain available for another process to take over.
+  // this check fails, the tokens thus remain available for another process to take over.
   const auto offered = run_adopt(handoff, "query");
   if (!offered || !*offered) return offered;
   RAGFS_RETURN_IF_ERROR(check_claims(handoff, **offered));
