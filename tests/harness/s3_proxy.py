@@ -12,6 +12,7 @@ import ssl
 import sys
 import threading
 import urllib.parse
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -28,13 +29,8 @@ class Request:
     query: dict
     headers: dict  # names in lower case
     body: bytes = b""
-    connection: socket.socket | None = field(default=None, compare=False, repr=False)  # to the sender
-
-    def is_abandoned(self) -> bool:
-        """Whether the sender has closed its connection."""
-        poller = select.poll()
-        poller.register(self.connection, select.POLLRDHUP)
-        return bool(poller.poll(0))
+    # Tells whether the sender has closed its connection. Unlike the socket, a function lets tests copy the request.
+    is_abandoned: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
 
     @property
     def target(self) -> str:
@@ -51,6 +47,12 @@ class Recorded(NamedTuple):
     @classmethod
     def of(cls, request: Request) -> "Recorded":
         return cls(request.method, urllib.parse.unquote(request.path), request.headers)
+
+
+def is_closed_by_peer(connection: socket.socket) -> bool:
+    poller = select.poll()
+    poller.register(connection, select.POLLRDHUP)
+    return bool(poller.poll(0))
 
 
 def empty_reply(status: int) -> tuple[int, dict, bytes]:
@@ -74,7 +76,7 @@ def endpoint(respond, pem: Path | None = None):
                     dict(urllib.parse.parse_qsl(query, keep_blank_values=True)),
                     {name.lower(): value for name, value in self.headers.items()},
                     self.rfile.read(int(self.headers["Content-Length"] or 0)),
-                    self.connection,
+                    lambda: is_closed_by_peer(self.connection),
                 )
             )
             if response is None:
