@@ -157,7 +157,8 @@ uint32_t AttributeTable::implied_mode(const FileInfo& copy) const {
   if (stores_modes(raw_)) return copy.mode & kCopiedModeBits;
   const MutexLock lock(mutex_);
   const uint32_t mode = file_.default_file_mode;
-  // A directory also gets the execute bit for each class of users that has the read bit.
+  // The table stores a default mode only for files. For a directory, add the execute bit wherever that mode has the
+  // read bit, so that 0640 becomes 0750.
   return copy.is_dir() ? mode | ((mode & 0444) >> 2) : mode;
 }
 

@@ -105,8 +105,9 @@ Result<void> BackupLease::forbid_claim() {
   RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
   if (!has_data) return {};
   return trees_.primary.update_pairings(trees_.ctx, [&](PairingTable& pairings) -> Result<void> {
-    // Add the backup's name to the primary's list of backups, with a made-up ID. To later checks, the backup then looks
-    // like a known backup whose storage was replaced (Standing::other_storage), so they refuse to use it.
+    // Add the backup's name to the primary's list of backups, with a made-up ID. Background rounds refuse a backup that
+    // is in this list but has no ownership record, because its storage seems to have been replaced
+    // (Standing::other_storage).
     pairings.raise_generation(random_u64() | 1, trees_.backup.options().name);
     return {};
   });

@@ -27,7 +27,7 @@ namespace ragfs {
 // of such files until an operator decides, which is called a "hold".
 enum class Authority : uint8_t {
   copying,  // may change a backup that belongs to this primary, or that is used for the first time
-  // May also end a hold (the keeping of copies after a large loss), if the primary has all the lost files again.
+  // May also end a hold after a large loss, if the primary has all the lost files again.
   repairing,
   // May also make this mount the backup's new primary, but only if the mount has every file that the backup has a copy
   // of. That condition applies even to a backup that has no primary yet.
@@ -55,9 +55,10 @@ class BackupLease {
 
   // Checks that the backup accepts this mount as its primary, or is used for the first time. Writes nothing.
   Result<void> check();
-  // If the backup has data but no ownership record, prevents this primary from using the backup until an operator runs
-  // `take-over` or uses `--force`. The reason is that OpenViking's own module may still be using such a backup. Writes
-  // only to the primary.
+  // Call this before a restore. If the backup has data but no ownership record, OpenViking's own module may still be
+  // writing to it, so the restored mount must not become its primary automatically. In that case, this method makes
+  // later checks refuse the backup, until an operator runs `take-over` or uses `--force`. It writes only to the
+  // primary.
   Result<void> forbid_claim();
   // Like check(), but also makes this mount the backup's current primary if necessary and `authority` allows it.
   Result<void> acquire(Authority authority);
@@ -96,8 +97,8 @@ class BackupLease {
   // lease if this mount is the backup's current primary.
   Result<Standing> read_standing(OwnershipRecord& record);
   Result<void> check_again();
-  // Returns true if the last check of the backup also holds for `header`. That requires that the lease has not expired,
-  // that `header` does not show a promotion, and that it has the same IDs as `record_` and no higher generation.
+  // Whether update() may skip a new check of the backup, given the `header` that it has just read there. It may if the
+  // lease has not expired, and `header` shows no promotion, the same IDs as `record_`, and no higher generation.
   bool has_checked(const BackupHeader& header) const;
   Result<bool> may_pair(Standing standing, Authority authority) const;
   Result<void> pair();

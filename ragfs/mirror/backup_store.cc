@@ -77,7 +77,8 @@ Result<BackupStore::Opened> BackupStore::open(const Context& ctx, OnOutage on_ou
   }
   if (!guard || !is_encrypted) return Opened{{raw, raw}, guard.has_value()};
   Result<std::shared_ptr<FileSystem>> plain = with_encryption(raw, raw, options_.keys, options_.mount);
-  // The error `config` from with_encryption() means that the backup was encrypted with another key.
+  // with_encryption() fails with `config` if the backup was encrypted with another key. Report that as invalid_data,
+  // which is the error of open() for any mismatch of the encryption.
   if (!plain && plain.error().code == ErrorCode::config) plain.error().code = ErrorCode::invalid_data;
   RAGFS_RETURN_IF_ERROR(plain);
   return Opened{{.raw = raw, .plain = *plain, .is_encrypted = true}, /*has_guard=*/true};

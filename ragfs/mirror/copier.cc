@@ -101,10 +101,11 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   for (CopyTask& task : std::views::reverse(tasks)) {
     check_new_name(task);
     if (!task.repeat) continue;
-    // Queue the path again, because the primary's file changed during the copy. Round::repeat() also keeps the records
-    // of earlier removals of this path, whereas enqueue() lets them be deleted. A directory in the backup needs those
-    // records, because they may justify removing the copies below it. For a file, the records are outdated, because it
-    // has existed after those removals. Keeping them would make a later loss of the file look deliberate.
+    // Queue the path again, because the primary's file changed during the copy. The two calls differ in what happens to
+    // the records of earlier removals at this path (RemovalLog):
+    // - repeat() keeps them. If the backup has a directory here, they may be needed to remove the copies below it.
+    // - enqueue() lets them be deleted. For a file they are outdated, because the file was created again after those
+    //   removals. If they stayed, a later loss of the file would look like a deliberate removal.
     if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
       round_.repeat(task.path, *task.repeat);
     } else {
@@ -115,10 +116,10 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
 }
 
 // Copies the parent directories that the tasks need and that the backup lacks, from the top down. Only paths that the
-// mirror owns are considered. This is a separate step for three reasons. A directory must have its permission bits
-// before its files arrive. A file that has the directory's name must be removed first, even in S3, which would accept
-// keys below the file. And the directory's name must pass check_new_name(), which would be skipped if a task created
-// its parents implicitly.
+// mirror owns are considered. The tasks do not create their parents implicitly, for three reasons:
+// - A directory must have its permission bits before its files arrive.
+// - If the backup has a file with the directory's name, that file must be removed first. S3 would otherwise keep both.
+// - check_new_name() must confirm that the disk has stored the directory's name unchanged.
 void Copier::copy_ancestors(std::span<const CopyTask> tasks) {
   std::set<PathView> owned;
   for (const CopyTask& task : tasks) {
@@ -182,7 +183,8 @@ void Copier::check_new_name(CopyTask& task) const {
   // Leave the backup's entry alone if the primary no longer has the path. The file may have been renamed to another
   // spelling, and the entry may be the correct copy that a concurrent pass of a mirror has made under that spelling.
   if (!trees_.find_original(task.path).value_or(std::nullopt)) return;
-  // The disk has stored the entry under another name. Remove it, because it would look like the copy of that name.
+  // The backup's disk has altered the name of the new copy, for example by dropping a trailing dot. Remove the copy,
+  // because it would be mistaken for the copy of a file that really has the altered name.
   if (round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, task.path);
   task.outcome = unstorable_name(task.path, "it lists another one instead");
 }
@@ -243,8 +245,9 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task, const Original& ori
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(task.path));
   if (is_same_state(*before, after)) return stored;
   if (after && after->kind == before->kind) {
-    // The original changed during the copy, so copy it again. Treat the change as an append: a growing log file changes
-    // during every copy, and would otherwise add an old copy to the trash each time.
+    // The original changed during the copy, so copy it again. With the cause `appended`, the copy that we have just
+    // made does not go to the trash if it is a prefix of the new contents. A growing log file changes during every
+    // copy, and would otherwise add a version to the trash each time.
     if (stored == CopyOutcome::file || stored == CopyOutcome::directory) task.repeat = {.cause = ChangeCause::appended};
     return stored;
   }
@@ -311,8 +314,9 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
     const CreationHints hints{.is_absent = task.is_new, .has_parent = task.is_new};
     Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode, hints);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
-    // If the disk may confuse two spellings of a name, report already_exists. Another task may have created the
-    // directory under a different spelling.
+    // Another task or process has just created the directory, which is normally fine. But if the disk may confuse two
+    // spellings, that directory may be "Notes" instead of "notes". On such a disk, fail, so that the task is repeated
+    // and checks the spelling.
     if (!created && trees_.target_names.may_have_aliases()) return created;
   }
   return store_attributes(task.path, original, /*is_plaintext=*/false);
@@ -363,20 +367,22 @@ Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSou
     return task.copy->mtime_ns >= round_.record().header.held_at_ns;
   }
   if (task.change.cause != ChangeCause::appended || content.size <= task.copy->size) return false;
-  // Drop the old copy only if it is a prefix of the new contents, because the original may have been damaged before the
-  // append.
+  // After an append, the old copy need not go to the trash if it is a prefix of the new contents. Check that it is,
+  // because the primary's file may have been damaged before the append, and the old copy is then the only intact
+  // version.
   Result<bool> is_prefix =
       trees_.target.has_content(trees_.ctx, task.path, *task.copy, {task.copy->size, content.read});
-  // After an error, keep the old copy. Pass only an `io` error on to the caller: it can mean that the original is
-  // changing, and store_file() handles that case.
+  // If that check fails, return false, so that the old copy goes to the trash. The exception is an `io` error,
+  // which can mean that the primary's file is changing. Return that error, so that store_file() reads the file again.
   if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;
   return is_prefix;
 }
 
 Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
   if (round_.attributes.get(task.path).is_plaintext) return {};
-  // If another program wrote this copy before the mirror took over the backup, the attribute table does not say whether
-  // the primary's file was encrypted. In that case, accept the new contents if they are plain text.
+  // The primary's file is unencrypted, which is damage if it used to be encrypted. The attribute table cannot tell us
+  // that for a copy that another program wrote before the mirror took over the backup. Overwrite such a copy if the new
+  // contents are UTF-8 text, because the remains of an encrypted file typically are not.
   if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
     if (is_plain_text(bytes.view())) return {};

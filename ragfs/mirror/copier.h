@@ -34,8 +34,8 @@ struct CopyTask {
   bool has_two_kinds = false;  // an S3 backup has both a file and a directory at `path`
   // `listed` and `is_new` come from the listings with which both trees were compared, so they may be outdated.
   std::optional<FileInfo> listed = {};  // the primary's file or directory, as its listing showed it
-  // True if the backup is an object store, and has neither a copy of `path` nor a file where a parent directory
-  // belongs.
+  // True if the listing of a backup in an object store showed nothing at `path`, and no file at any of its ancestors.
+  // The task can then write the copy without first looking up the path or its ancestors in the backup.
   bool is_new = false;
 
   // Set by Copier:
@@ -45,9 +45,9 @@ struct CopyTask {
   std::optional<Change> repeat = {};
   // For the outcome `name_taken`: the prefix of `path` that the backup's disk confuses with another spelling.
   Path alias = {};
-  // Set if the task has overwritten an existing copy, and the primary's file was removed meanwhile. The value tells
-  // when the task saw that copy: it is the trash folder of the task's batch, which is named after the batch's start
-  // time. Pruner::find_late_overwrites() uses it.
+  // Set if the backup already had a copy, and the primary's file was removed while the task overwrote that copy. The
+  // value is the trash folder of the task's batch, and serves as a timestamp, because trash folders are named after the
+  // start time of their batch. Pruner::find_late_overwrites() searches the newer folders for the earlier copy.
   std::optional<Path> found_copy_at = {};
 };
 
@@ -75,7 +75,8 @@ class Copier {
   // Runs the tasks concurrently, but limits the number of large files that are copied at the same time.
   void run_all(const std::vector<CopyTask*>& tasks) const;
   void repeat_raced(std::span<CopyTask> tasks) const;
-  // Sets an error if the backup has refused or altered the name of a new copy.
+  // Checks the name of a copy that the task has tried to create. If the backup's disk has rejected the name, or has
+  // stored the copy under a different name, sets the task's outcome to an error that says so.
   void check_new_name(CopyTask& task) const;
 
   // The methods below run concurrently on several threads.

@@ -123,8 +123,8 @@ bool CopyFolders::is_selected(const CopyFolder& folder) const {
   return !folder.is_trash() || !options_.trash_since || digits_of(folder.root.text()) >= *options_.trash_since;
 }
 
-// Only a restore of the whole mount omits data that the mirror does not own. If the user names a path, that path is
-// restored anyway, because the data may be an older backup.
+// Only a restore of the whole mount omits the backup's data that the mirror did not write. If the user asks for a
+// specific path, such data is restored too, because it may be an older backup that another program has made.
 bool CopyFolders::is_unrelated(const CopyFolder& folder, PathView path) const {
   if (!root_.is_root() || folder.is_trash()) return false;
   return !folder.store->record.is_restorable(path) && !folder.store->latest_record.is_restorable(path);
@@ -153,9 +153,10 @@ Result<FileInfo> CopyFolders::stat(const CopyFolder& folder, PathView path) cons
   return info;
 }
 
-// If a copy in the trash has no entry in the attribute table, this uses the entry for the copy's old path, unless that
-// entry describes a different, current copy. The reason is that a mirror saves the table only at the end of a batch, so
-// the mode of a copy that was just moved is still stored under the old path.
+// A mirror saves the attribute table only at the end of a batch, so the mode of a copy that has just moved to the trash
+// is still stored under the copy's old path. If the table has no mode for the path in the trash, this function
+// therefore uses the mode of the old path. It does not if the copy was in the trash before the restore began, and a
+// different copy is now at the old path, because the mode then belongs to that other copy.
 uint32_t CopyFolders::mode_of(const CopyFolder& folder, PathView path, const FileInfo& copy) const {
   const AttributeTable& attributes = folder.store->attributes;
   const Path stored = *Path::concat(folder.root, path);

@@ -73,7 +73,8 @@ class CopyFolders {
 
   // Whether the restore omits `path`, because the mirror did not write it.
   bool is_unrelated(const CopyFolder& folder, PathView path) const;
-  // Call this for each listing of `folder`, before is_unrelated() is asked about its entries.
+  // Call this for each listing of `folder`, before calling is_unrelated() for the listed entries. It reads the
+  // ownership record again if a running mirror may have just added one of those entries.
   Result<void> on_listing(const CopyFolder& folder, PathView dir, const std::vector<FileInfo>& entries);
 
   // Looks up the copy of `path` in `folder`. Also fails with not_found if `path` is reserved for RAGFS's own use, or if
@@ -101,8 +102,8 @@ class CopyFolders {
   std::vector<CopyFolder> initial_trash_;
   // The trash folders that are assumed to get no more entries, because the mirror had finished them before the restore.
   std::set<Path> complete_folders_;
-  // The entries that the trash folders outside `complete_folders_` had when the restore began, as hashes of their
-  // paths.
+  // The hashes of the paths that the newest trash folders (those not in `complete_folders_`) held when the restore
+  // began. Any other path in such a folder was moved there during the restore.
   std::unordered_set<uint64_t> initial_entries_;
   bool has_retries_ = false;
 };

@@ -27,9 +27,9 @@ constexpr int64_t kFlushLimitMs = 60'000;
 // When a short CLI command (not `serve` or `mount`) exits, it waits for its changes to be copied, and gives up after
 // this long without progress. The limit is high because no progress is reported while a large directory is listed.
 constexpr int64_t kCommandStallMs = 60'000;
-// When a short CLI command (not `serve` or `mount`) exits, it extends its wait for at most this many passes of the
-// copying task. Without the limit, it could wait forever, because a file that another process keeps writing is queued
-// again in every pass.
+// When a short CLI command (not `serve` or `mount`) exits, it waits for its copies without a limit on the total time,
+// but only for this many passes of the copying task. Then kFlushLimitMs applies. The command could otherwise wait
+// forever, because a file that another process keeps writing is queued again in every pass.
 constexpr uint64_t kMaxCommandRounds = 8;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
@@ -289,8 +289,8 @@ Result<StoredTree> Mirror::open_decrypted(const Context& ctx, OnOutage on_outage
 
 bool Mirror::begin_restore(const Context& ctx) {
   restoring_ = Restoring::other_tree;
-  // If the backup is down, `restoring_` stays `other_tree`, so the restored files are not queued for copying. If this
-  // mount is the backup's primary, its next full comparison copies them.
+  // If the backup cannot be opened, we cannot tell whether this mount is its primary. Assume that it is not, so that
+  // the restored files are not queued for copying. If that is wrong, the next full comparison copies them.
   const Result<BackupStore::Opened> opened = open_stores(ctx, OnOutage::wait);
   if (!opened) return false;
   const TreePair trees{ctx, *primary_, backup_, counters_, opened->tree};
@@ -384,9 +384,9 @@ Deadline Mirror::copy_unrelated_changes() {
     outstanding.merge(state_.taken);
     state_.taken_by_auxiliary = changes;
   }
-  // A ChangeSet that has overflowed contains "/", which stands for unknown paths. A removal record is kept while it
-  // overlaps an outstanding path, so "/" would keep all of them. Ignore "/" here, and instead delete only the records
-  // whose own paths this pass applies to the backup.
+  // apply_changes() keeps every removal record that overlaps a path in `outstanding`. After a queue has overflowed,
+  // that set contains "/" in place of the dropped paths, so no record could ever be deleted here. Take "/" out of the
+  // set. Because the dropped paths are unknown, delete only the records of removals that this pass itself applies.
   outstanding = outstanding.without_root();
   std::erase_if(ended, [&](const auto& record) {
     const auto change = changes.paths().find(record.second.path.text());
@@ -480,7 +480,8 @@ bool Mirror::request_flush() {
 std::optional<uint64_t> Mirror::poll_flush() {
   const MutexLock lock(mutex_);
   if (!state_.is_flush_requested && !state_.copying.is_running && state_.taken_by_auxiliary.empty()) {
-    // Stop waiting if the backup is down, or if the queue is empty. Failed paths may remain, but they are in `retry_`.
+    // Stop waiting if the backup is down, or if the queue is empty. Paths that could not be copied are kept in `retry_`
+    // and not in the queue, so they do not prolong the wait.
     if (state_.queued.empty() || state_.is_down) return std::nullopt;
     (void)copier_.wake();
   }

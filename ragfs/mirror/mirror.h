@@ -80,13 +80,13 @@ class Mirror {
   // Returns the backup for restore_files(). Errors: not_found if it cannot be decrypted; those of BackupStore::open().
   Result<StoredTree> open_backup(const Context& ctx) { return open_decrypted(ctx, OnOutage::wait); }
   // Pauses the copying until end_restore(), and returns whether this mount is the backup's current primary. If it is,
-  // the writes of the restore are copied afterwards, and the copies that they replace go to the trash. Otherwise those
-  // writes are not queued.
+  // the restored files are copied to the backup after the restore, and any copies that they overwrite go to the trash.
+  // If it is not, the restored files are not queued for copying.
   bool begin_restore(const Context& ctx);
   // Resumes the copying after a restore. If the backup is on hold after a large loss, and the primary has the lost
-  // files again, this also ends the hold. With `needs_trash`, the hold stays, because the user still needs the trash,
-  // which expires only outside a hold. This never makes the mount the backup's new primary. Errors: those of
-  // synchronize().
+  // files again, this also ends the hold. Pass `needs_trash` if the restore has failed or has left out files from the
+  // trash. The hold then stays, because it keeps the trash from expiring. This method never makes the mount the
+  // backup's new primary. Errors: those of synchronize().
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Stops the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a

@@ -118,8 +118,8 @@ class MirroredFileSystem final : public FileSystemWrapper {
   std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
     removal.path = real_path(ctx, removal.path);
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
-    // The records of this removal are written without the caller's path locks. Their context therefore gets only the
-    // caller's deadline and cancellation.
+    // The removal records are separate files, which the caller's path locks do not cover. Write them with a context
+    // that has only the caller's deadline and cancellation.
     const Context log_ctx{.deadline = ctx.deadline, .cancellation = ctx.cancellation};
     std::vector<std::pair<RemovalLog*, std::string>> records;
     const auto cancel_records = [&] {

@@ -83,9 +83,9 @@ bool NameChecker::is_missing(PathView path) const {
 }
 
 bool NameChecker::is_evidently_exact(PathView path) const {
-  // The test below concludes that a name is stored with exactly this spelling if a lookup with swapped case finds
-  // nothing. Do not use it on a disk that is known to ignore case. After "Notes" is removed there, the kernel's cache
-  // may still find "notes", while "NOTES" is missing. The name "notes" would then wrongly pass the test.
+  // The test below takes "notes" as the stored spelling if a lookup of "NOTES" finds nothing. It is unreliable on a
+  // disk that ignores case, because the kernel caches each spelling separately. After "Notes" is removed there, the
+  // cache may still find "notes", while "NOTES" is missing. So do not use the test on such a disk.
   if (ignores_case_) return false;
   if (!is_simple_name(path.name())) return false;
   const std::string swapped = with_swapped_case(path.name());

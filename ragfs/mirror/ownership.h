@@ -31,8 +31,9 @@ class Ownership {
  private:
   void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
   Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
-  // Records that the mirror owns `root`, which already exists in the backup, if the primary has everything that the
-  // backup has there. Otherwise, a directory is recorded as shared with other programs, and each entry is judged alone.
+  // Decides whether the mirror owns `root`, which already exists in the backup. It does if everything that the backup
+  // has there equals the primary's data. A directory that holds other data is instead recorded as shared with other
+  // programs, and the same decision is made for each of its entries.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
   // Moves the paths that exist in the primary or in the backup from `roots` to the result.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;

@@ -58,14 +58,16 @@ class OwnershipRecord {
   // Whether `path` holds copies, and not another program's data. If the backup has no primary, all its data counts as
   // copies.
   bool is_restorable(PathView path) const { return header.primary_id == 0 || owns(path) || is_shared(path); }
-  // Returns the prefix of `path` that decides whether the mirror owns `path`. That is the longest prefix whose parent
-  // is a directory that the mirror shares with other programs. If the record has no rule for it, `path` is not owned.
+  // Returns the prefix of `path` whose rule decides whether the mirror owns `path`. This is the first component that is
+  // not a directory shared with other programs, or `path` itself if there is none. If only "/" and "/a" are shared, the
+  // boundary of "/a/b/c" is "/a/b". If the record has no rule for the boundary, `path` is not owned.
   PathView boundary(PathView path) const;
   // Returns the paths below `dir` that the record lists as owned. The mirror owns the whole subtree of each.
   std::vector<Path> owned_roots(PathView dir = {}) const;
 
-  // These methods record `path` as owned by the mirror, as not owned, or as a directory that is shared with other
-  // programs. Both replace all rules at and below `path`. They do nothing unless the parent of `path` is shared.
+  // set_owned() records whether the mirror owns `path`. set_shared() records `path` as a directory that the mirror
+  // shares with other programs. Both replace all rules at and below `path`. Both do nothing unless the parent of `path`
+  // is shared, because only the entries of a shared directory can have rules.
   void set_owned(PathView path, bool owned);
   void set_shared(PathView path);
 

@@ -91,7 +91,8 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   const PathView path = PathView::from_normal(kUpstreamProtocolPath);
   const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
-  // Do not create the state file if it is missing, because OpenViking's own module then copies everything anyway.
+  // Set the replication status to "migrating", which makes OpenViking's own module copy every file. If the status file
+  // is missing, do not create it, because that module then copies every file anyway.
   if (text && text->view() != kMigrating) {
     RAGFS_RETURN_IF_ERROR(files().write(ctx, path, kMigrating, 0, WriteFlag::create));
   }

@@ -29,7 +29,8 @@ class PrimaryStore {
   Backend& backend() const { return *backend_; }
   const StoredTree& tree() const { return tree_; }
   FileSystem& files() const { return *tree_.plain; }
-  // The number of threads that all mirrors of this primary are using together; see Concurrency::running.
+  // The number of threads that all mirrors of this primary are using together. The mirrors pass this counter as
+  // Concurrency::running, so that they share one limit on threads.
   std::atomic<size_t>& running() const { return running_; }
   // If the primary is a local directory that was replaced, makes files() use the directory that is now at its path.
   void follow_root() const;

@@ -49,10 +49,11 @@ bool may_keep_group(const struct stat& status, const std::string& copy, const st
   return (excludes_others || (status.st_mode & S_IWGRP) != 0) && !admits_more(status.st_gid, copy, original);
 }
 
-// Whether the permission bits of the backup's root, `copy`, must not be restricted. This applies to a sticky directory
-// such as /tmp. It also applies if the mirror runs as a user who is neither root nor the owner of `copy`, because that
-// user would be locked out if a command run by root restricted the bits. The owner of the backup's ownership record
-// file shows which user runs the mirror.
+// Whether the permission bits of the backup's root, `copy`, must be left unchanged, because other users depend on them.
+// There are two such cases:
+// - `copy` is a sticky directory, such as /tmp.
+// - The mirror normally runs as a user who is neither root nor the owner of `copy`. If root ran a command that
+//   restricted the bits, that user would be locked out. We identify that user as the owner of the ownership record.
 bool is_needed_by_others(const struct stat& status, const std::string& copy) {
   if ((status.st_mode & S_ISVTX) != 0) return true;
   struct stat record{};

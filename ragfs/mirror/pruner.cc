@@ -37,11 +37,11 @@ void Pruner::note_vanished(const CopyTask& task) {
   }
 }
 
-// If the primary's file is removed while we overwrite its copy, another task or process may remove the earlier copy
-// before our write arrives. Our write then creates a new copy, which must be removed too. An object store does not
-// report this case, and If-Match cannot prevent it, because MinIO ignores it for a missing key. The only evidence is
-// that the earlier copy is in a trash folder that is newer than our batch. Without that evidence, for example after an
-// error, the file counts as lost from the primary.
+// If the primary's file is removed while we overwrite its copy, another task or process may move the earlier copy to
+// the trash before our write arrives. Our write then creates a new copy, which must be removed too. An object store
+// does not report whether a write has created the object, and If-Match cannot prevent the creation, because MinIO
+// ignores it for a missing key. We therefore look for the earlier copy in the trash folders that are newer than our
+// batch. If we do not find it there, for example after an error, the file counts as lost from the primary.
 void Pruner::find_late_overwrites() {
   std::map<Path, Path> overwritten = std::exchange(overwritten_, {});
   std::erase_if(overwritten, [&](const auto& file) { return explained_.explains(file.first); });
@@ -122,8 +122,9 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   if (!round_.record().owns(path)) return {};
   // Skip an object whose key is not a valid path. It is listed under a substitute name, and no call can remove it.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
-  // During add_lost_directories(), only count further lost files. Skip the paths that were already counted, and do not
-  // remove a copy that a recorded removal covers: this pass may have made that copy for a new file, after the removal.
+  // add_lost_directories() walks some directories a second time, only to find more files that the primary has lost.
+  // Skip the paths that were already counted as lost. Also skip the paths that were removed through RAGFS, whose copies
+  // the code below would remove: such a copy may belong to a file that was created again after the removal.
   if (counted_ && (counted_->contains(Path(path)) || is_explained(path))) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
@@ -296,8 +297,9 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
     const FileTrace trace = explained_.trace(entry.path);
     entry.is_left_by_rename = trace.needs_arrival;
     for (const Path& destination : trace.destinations) {
-      // If the primary's disk has stored the destination under another spelling, the Reconciler copies the file under
-      // that spelling. The file is then not lost. Neither is a file that was renamed to a path that is never copied.
+      // In two cases, there is no destination to copy here, and the renamed file must still not count as lost. The
+      // primary's disk may have stored the destination under another spelling, which the Reconciler copies. Or the
+      // destination may be a path that is excluded from backups.
       const bool is_alias = trees_.source_names.find_alias(destination).value_or(std::nullopt).has_value();
       if (is_alias || trees_.primary.is_excluded(destination)) {
         entry.is_left_by_rename = false;
@@ -316,8 +318,8 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
       if (is_new) checked->second = check_becomes_free(task.alias);
       if (!checked->second) task.outcome = std::unexpected(checked->second.error());
     }
-    // The backup's disk confuses the destination's name with another entry, which may be the file's own old copy or
-    // that of another renamed file. So let the old copies be removed first, and queue the destination for later.
+    // The destination could not be copied, because the backup's disk confuses its name with a copy that is about to be
+    // removed, as after a rename of "Notes" to "notes". Queue the destination again, to copy it after that removal.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     const bool is_missing = task.outcome == CopyOutcome::absent || task.outcome == CopyOutcome::vanished;
     for (Entry* const entry : sources[task.path]) {
@@ -340,9 +342,9 @@ Result<void> Pruner::check_becomes_free(PathView alias) const {
     RAGFS_ASSIGN_OR_RETURN(const Path path, Path::join(alias.parent(), holder.name));
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(path));
     if (original || !round_.record().owns(path)) continue;
-    // A directory is removed even if no removal of it is recorded, unless the backup is on hold after a large loss. The
-    // reason is that if the primary is an object store, a directory disappears with its last file, and no removal is
-    // recorded for the directory itself.
+    // The name becomes free if the entry that occupies it will be removed. A directory is removed even without a
+    // removal record, unless the backup is on hold after a large loss. It needs no record because, in an object store,
+    // the primary's directory disappears with its last file, and nobody records that.
     if (accepts_loss() || explained_.explains(path) || (holder.is_dir() && !round_.record().is_held())) return {};
   }
   return fail_name_taken(alias);
@@ -353,8 +355,9 @@ Result<void> Pruner::check_moved(PathView source, const CopyTask& destination) c
   if (destination.outcome == CopyOutcome::blocked && !round_.record().owns(destination.path)) {
     return fail_blocked(destination.path);
   }
-  // Keep the old copy if the renamed file has lost its encryption header. The Copier cannot detect this damage, because
-  // the new name has no earlier copy, so it has copied the file like any new unencrypted file.
+  // Detect a renamed file that was encrypted but has lost its encryption header, and fail, so that the intact copy
+  // under the old name stays. The Copier cannot detect this damage: the new name had no earlier copy, so the file
+  // looked like any new unencrypted file.
   const AttributeTable& attributes = round_.attributes;
   if (*destination.outcome != CopyOutcome::file || !attributes.get(destination.path).is_plaintext) return {};
   if (attributes.get(source).is_plaintext) return {};
@@ -385,7 +388,8 @@ Result<Pruner::Pruned> Pruner::remove(Entry& entry) const {
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> copy, trees_.find_copy(entry.path));
   if (copy && copy->is_dir() == entry.is_directory) return std::unexpected(removed.error());
   entry.has_returned = after.has_value();
-  // The copy is already gone: another process has removed it, or the directory has disappeared with its last file.
+  // The removal failed only because the copy was already gone. For a file, another process has removed it, so do not
+  // count it as our removal. A directory may have disappeared with its last file, so treat it as removed by us.
   return entry.is_directory ? Pruned::removed : Pruned::kept;
 }
 

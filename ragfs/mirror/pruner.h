@@ -42,7 +42,8 @@ class Pruner {
   // such as another program's data, are ignored.
   Result<void> add(PathView root, FileKind kind);
   // Call this before add() if the primary's file was removed while `task` copied it. If the task has created a new
-  // copy, that copy must be removed, even if the record of that removal is already gone.
+  // copy, the Pruner then removes that copy. It needs no removal record for this, because another process may have
+  // deleted the record before the copy existed.
   void note_vanished(const CopyTask& task);
   // Goes through the paths given to add(). Removes the copies of files that were removed or renamed through RAGFS, or
   // that vanished while this pass first copied them. Collects the others as lost. Call this after the last add().
@@ -90,8 +91,8 @@ class Pruner {
   // entry's `is_left_by_rename`, and sets an error as its outcome if the copying has failed. If the primary's file is
   // removed while it is copied, the new copy is appended to `entries`, so that it is removed too.
   Result<void> copy_destinations(std::vector<Entry>& entries);
-  // The backup's disk confuses `alias` with an entry of another spelling. Fails with already_exists unless that entry
-  // is about to be removed.
+  // Call this if `alias` cannot be copied because the backup's disk confuses it with an entry of another spelling.
+  // Succeeds if that entry is about to be removed, and otherwise fails with already_exists.
   Result<void> check_becomes_free(PathView alias) const;
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<Pruned> remove(Entry& entry) const;
@@ -105,7 +106,7 @@ class Pruner {
   RemovalIndex explained_;
   std::set<std::string, std::less<>> late_;
   // The paths whose copies this pass has overwritten while the primary's file was being removed. Each value is the
-  // task's CopyTask::found_copy_at, which tells when the earlier copy was seen.
+  // trash folder of the batch that overwrote the copy (CopyTask::found_copy_at).
   std::map<Path, Path> overwritten_;
   // Set only during add_lost_directories(): the paths that were already counted as lost.
   std::optional<std::set<Path>> counted_;

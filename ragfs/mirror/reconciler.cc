@@ -110,8 +110,8 @@ Result<void> Reconciler::load_attributes() {
 Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_ASSIGN_OR_RETURN(const Removals ended, round_.removals.read_ended(trees_.ctx));
   Ownership ownership(round_);
-  // Record all top-level entries as owned by the mirror, even those whose copies are already equal, so that their later
-  // changes are copied.
+  // Record the top-level entries as owned by the mirror now, even those that need no copying because the backup already
+  // has equal data. After the primary has changed, that data would differ, and would be mistaken for another program's.
   RAGFS_RETURN_IF_ERROR(ownership.claim_all());
   RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
@@ -217,7 +217,8 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
     case CopyOutcome::absent:
       // Queue the parent too, because in an object store a directory can disappear with its last entry.
       if (!task.copy) round_.enqueue(task.path.view().parent(), {});
-      // The backup has both a file and a directory here. This round prunes only one of them, so queue the path again.
+      // The backup in S3 has both a file and a directory at this path, and the primary has neither. This round removes
+      // only one of the two, so queue the path again for the other.
       if (task.has_two_kinds) round_.repeat(task.path, {.scope = ChangeScope::subtree});
       break;
   }
@@ -268,15 +269,16 @@ Result<void> Reconciler::settle_loss() {
     if (may_hide_loss && round_.authority != Authority::forcing) return {};
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
-    // If set_hold() has ended the hold, no file is lost any more, so this removes only the copies of lost directories.
-    // If the hold continues, this removes nothing.
+    // set_hold() ends the hold if the primary has all lost files again. Directories may still be missing there, so
+    // remove their copies now. While the hold continues, remove_lost() does nothing.
     return pruner_.remove_lost();
   }
-  // Recheck even a small loss, because on a busy primary concurrent removals make a few files seem lost in most
-  // comparisons. An error is ignored, since it only leaves the count too high: remove_lost() looks at each file again,
-  // and reports errors per path.
+  // Recheck even a small loss, because on a busy primary, concurrent removals make a few files seem lost in most
+  // comparisons. If the recheck fails, the count merely stays too high, so ignore the error. No copy is removed
+  // wrongly, because remove_lost() looks up each file in the primary once more.
   if (counts().lost_files > 0 && !is_large_loss()) (void)pruner_.recheck_lost();
-  // Also count the files whose directory was lost after the comparison had already passed them.
+  // A directory may have vanished from the primary while it was being compared. The files in it that had already been
+  // compared are then not counted as lost yet, so count them now.
   if (!is_large_loss()) RAGFS_RETURN_IF_ERROR(pruner_.add_lost_directories());
   for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
     sleep_until(Deadline::in_ms(kLossRecheckPauseMs));
@@ -292,9 +294,9 @@ Result<void> Reconciler::set_hold(uint64_t lost_files) {
   // A hold keeps the copies of lost files. Only a large loss may begin it, and only an operator may change or end it.
   RAGFS_DCHECK(round_.record().is_held() ? round_.authority >= Authority::repairing : is_large_loss());
   return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
-    // Record a start time for the hold that is later than the time of every lost file's copy, even if this host's clock
-    // is behind. The reason is that the Copier protects only the copies that are older than the hold, by saving them in
-    // the trash before it overwrites them.
+    // The hold's start time must be later than the modification time of every lost file's copy, even if this host's
+    // clock is behind. If a lost file is written again, the Copier saves its old copy in the trash only if that copy is
+    // older than the hold.
     if (!record.is_held()) record.header.held_at_ns = std::max(Clock::system().wall_ns(), counts().newest_lost_ns + 1);
     if (lost_files == 0) record.header.held_at_ns = 0;
     record.header.lost_files = lost_files;

@@ -51,8 +51,9 @@ std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<con
     return arrival != nullptr && (std::ranges::count(route.renames, record) > 0 || is_known_earlier(*record, *arrival));
   });
 
-  // Also drop the mutations that began after the file had left this name. In `mv dir/* elsewhere; rm -r dir`, the
-  // removal does not affect the moved files. `departure` is the first record that is known to have taken the file away.
+  // Also drop the mutations that began after the file had left this name. In `mv dir/* elsewhere; rm -r dir`, for
+  // example, the removal does not affect the moved files. `departure` is the earliest record that certainly took the
+  // file away: it either renames exactly this name, or is known to have begun after the file arrived here.
   const NamedRemoval* departure = nullptr;
   for (const NamedRemoval* record : records) {
     const bool renames_file = record->second.moved_to && record->second.path == route.name;
@@ -62,8 +63,8 @@ std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<con
   }
   if (departure == nullptr) return records;
   std::erase_if(records, [&](const NamedRemoval* record) {
-    // For the file's first name, keep the later renames too. The copy in the backup may belong to a newer file of the
-    // same name, and the destination of that file must also be copied before the copy is removed.
+    // If this is the name at which the trace began, do not drop the later renames. After `mv a b; touch a; mv a c`, the
+    // backup's copy of `a` may belong to either file, so both `b` and `c` must be copied before that copy is removed.
     const bool may_rename_later_file = arrival == nullptr && record->second.moved_to;
     return !may_rename_later_file && is_known_earlier(*departure, *record);
   });
@@ -127,7 +128,8 @@ FileTrace RemovalIndex::trace(PathView file) const {
     const Route& route = earliest.mapped();
     if (!visited.emplace(route.name, route.last()).second) continue;
     if (trace.destinations.size() == kMaxDestinations || visited.size() > kMaxRoutes) {
-      // Give up, and do not count the file as lost, because it may be at a name that was not reached.
+      // The file has too many possible names, so stop searching. Do not count the file as lost, because it may be at
+      // one of the names that the search has not reached.
       trace.needs_arrival = false;
       break;
     }
@@ -162,9 +164,9 @@ Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
     latest_ns_ = std::max(latest_ns_ + 1, Clock::system().wall_ns());
     const int64_t now_ns = latest_ns_;
     if (series_ == 0) series_ = random_u64();
-    // Records with the same series number have a known order. If this mutation overlaps the paths of a running one,
-    // their order is unknown, so this record gets a series number of its own. So does the single record that stands for
-    // all further mutations once `own_` is full, because those happen at different times.
+    // Records with the same series number are assumed to have happened one after the other. A record therefore gets a
+    // series number of its own if its order is unknown. That is so if its paths overlap those of a mutation that is
+    // still running. It is also so if `own_` is full, because a single record then stands for all further mutations.
     const bool is_ordered = own_.size() < kMaxOwnRemovals && !overlaps_running(removal);
     name = fmt::format("{:016x}-{:016x}", now_ns, is_ordered ? series_ : random_u64());
     if (own_.size() >= kMaxOwnRemovals) {

@@ -84,9 +84,10 @@ class RemovalLog {
   // Returns the records of all processes whose mutations can be assumed to have ended, because the path is gone or the
   // record is over an hour old. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
-  // Deletes the records in `applied`, whose changes the backup now has. Two kinds of records are kept: those that
-  // overlap a path in `unfinished`, and those that overlap the destination of a possibly earlier rename that the backup
-  // still lacks. Errors are ignored, because a later full comparison deletes the remaining records.
+  // Deletes the records in `applied`, whose changes the backup now has. A record is kept if it overlaps a path in
+  // `unfinished`, which is still to be copied or removed. It is also kept if an earlier rename to its path may not have
+  // reached the backup yet: after `mv a b; rm b`, only the second record shows that the file was not lost.
+  // Errors are ignored, because a later full comparison deletes the remaining records.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 
   // Forgets the records from before fork(), because the parent process deletes them.
@@ -103,7 +104,8 @@ class RemovalLog {
   bool overlaps_running(const Removal& removal) const RAGFS_REQUIRES(mutex_);
   Result<Removals> read(const Context& ctx) const;
   Result<void> store(const Context& ctx, const std::string& name, const Removal& removal) const;
-  // Removes the record from `own_`. Returns false, and keeps it, if a mutation of this process still needs it.
+  // Removes the record from `own_`, and returns whether its file may be deleted. Returns false, and keeps the record,
+  // if a running mutation uses it, or if another mutation has used it since `applied` was read.
   bool try_forget(const std::string& name, const Removal& applied);
 
   FileSystem& primary_;

@@ -162,7 +162,8 @@ class Restorer {
   bool tolerate_vanished_root(const CopyFolder& folder, const FileInfo& copy) {
     if (!folders_.is_selected(folder)) return true;
     if (!folders_.may_move(folder)) return false;
-    // A whole trash folder may vanish, because in an object store a directory disappears with its last file.
+    // If the whole mount is being restored, the folder itself has vanished. That is normal for a trash folder in an
+    // object store, where a directory disappears with its last file. It is an error for the backup's root.
     if (root_.is_root()) return folder.is_trash();
     add_vanished({Path(root_), folder.root, copy});
     return true;
@@ -178,9 +179,10 @@ class Restorer {
   Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info, WalkSource& listings) {
     if (!root_.is_root()) RAGFS_RETURN_IF_ERROR(add_if_selected(folder, root_, root_info));
     Result<void> walked = root_info.is_dir() ? add_subtree(folder, listings) : Result<void>();
-    // Restore the queued paths before the next folder of copies is visited, if the result affects that folder. There
-    // are two such cases. If the primary's disk cannot tell two names apart, the name from the earlier folder must win.
-    // With `wants_older_`, a copy that equals the file is skipped, and the next folder must supply the file.
+    // Paths are normally collected into batches across several folders of copies. In two cases, restore the collected
+    // paths now, because the result decides what is taken from the next folder:
+    // - If the primary's disk cannot tell two names apart, the name from this folder must be created first.
+    // - With `wants_older_`, this folder's copy is skipped if it equals the file, and the next folder must supply one.
     const bool affects_next_folder = primary_names_.may_have_aliases() || (wants_older_ && !root_info.is_dir());
     if (affects_next_folder) restore_batch();
     return walked;
@@ -386,8 +388,9 @@ class Restorer {
     return std::unexpected(info.error());
   }
 
-  // Whether the primary's disk confuses the name of `item` with an existing entry of another spelling. For a copy from
-  // the trash, that is normal after a rename. For a current copy, the function fails with already_exists instead.
+  // Returns true if `item` comes from the trash and must be skipped, because the primary's disk confuses its name with
+  // an existing entry. That is normal after a rename such as "Notes" to "notes". If a current copy has such a conflict,
+  // the function fails with already_exists, because that file should have been restored.
   Result<bool> is_superseded(const RestoredPath& item) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, primary_names_.find_alias(item.path));
     if (!alias || !item.folder.view().is_root()) return alias.has_value();
@@ -395,8 +398,8 @@ class Restorer {
                 "the primary cannot tell this name from another one in its directory; rename that one first");
   }
 
-  // Sets the permission bits of `target`. If this restore has created the path, an error that says that the disk does
-  // not support permission bits is ignored.
+  // Sets the permission bits of `target`. A disk that does not support permission bits causes no error for a path that
+  // this restore has created. For an overwritten path it does, because the bits may have been the only difference.
   Result<void> set_mode(PathView target, uint32_t mode, RestoreAction action) const {
     Result<void> changed = trees_.target.chmod(ctx_, target, mode);
     if (changed || action != RestoreAction::restored) return changed;

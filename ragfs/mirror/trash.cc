@@ -115,8 +115,9 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
   if (old->size != current.size) return false;
-  // In an object store, only the store itself sets modification times. If the copy in the trash is newer than the
-  // current object, it was therefore made from that object. Relying on this saves two downloads at each retry.
+  // If the storage sets all modification times itself, as an object store does, they show the order of the writes. A
+  // copy in the trash that is newer than the current object was then made from that object, so the two are equal.
+  // Relying on this saves downloading both at each retry.
   if (!raw_.traits().guarantees.stores_attributes && current.mtime_ns < old->mtime_ns) return true;
   DigestCache digests;
   const ComparedTree tree(raw_, digests, "backup");
@@ -168,8 +169,8 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
     const bool was_kept = attributes_.retry_folder(path).has_value() && raw_.exists(ctx_, kept).value_or(true);
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, info.mode));
     Result<void> written = write();
-    // If an earlier attempt has saved the old contents in the trash, never erase them, because that attempt's write may
-    // still take effect.
+    // If an earlier attempt has saved the old contents in the trash, keep them there even if our write has failed. The
+    // earlier attempt's write may still arrive at the storage and overwrite the file.
     if (was_kept) return written;
     // If the write has certainly changed nothing, erase the copy in the trash, because the backup may be out of space.
     if (!written && is_intact(path, info, written.error())) (void)erase(kept);

@@ -7,8 +7,8 @@ namespace ragfs {
 namespace {
 
 Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSystem& files, PathView path) {
-  // Report a path that leads through a symlink as FileKind::other. If the path is missing, test its nearest existing
-  // ancestor, because the path would be created through any symlink there.
+  // Report a path that leads through a symlink as FileKind::other. If the path does not exist, test its nearest
+  // existing ancestor instead, because creating the path would follow a symlink in that ancestor.
   for (PathView at = path; files.traits().may_have_aliases() && !at.is_root(); at = at.parent()) {
     const Result<Path> real = files.resolve(ctx, at);
     if (real && real->view() != at) return std::optional(FileInfo{.kind = FileKind::other});
@@ -64,7 +64,8 @@ Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) 
 }
 
 Result<bool> TreePair::hides_originals(PathView dir) const {
-  // Search the primary for several of the backup's files, because the first few may really have been removed there.
+  // The number of the backup's files that are looked up in the primary. One would not be enough, because that file may
+  // have been removed from the primary while others are still there.
   constexpr int kMaxSamples = 16;
   if (!source.fs().traits().has_prefix_directories()) return false;
   int samples = 0;
