@@ -69,9 +69,9 @@ void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
   if (stored_.state() == StoredFile::State::superseded) return;
   if (!meta.version.empty() && meta.size != saved_bytes_) return stored_.on_superseded();
   Fingerprint written{.size = saved_bytes_};
-  // Compute the hash of the new version only if all of its data is on this host, because hashing would otherwise need a
-  // download. Do not hash a large file either, except when the backend's reply has no version, so that the hash is
-  // needed to recognize the file.
+  // The hash of the file's data later lets this mount recognize the file under another version. Compute it only if all
+  // of the data is on this host, because hashing would otherwise need a download. Hash a large file only if the
+  // backend's reply has no version, because the hash is then needed to recognize the result of this append.
   const bool is_at_hand = stored_.is_pinned() || contents_.is_all_staged();
   if (is_at_hand && (saved_bytes_ <= kMaxPinnedBytes || meta.version.empty())) {
     const Result<uint64_t> hash = hash_of(contents_.source(path, saved_bytes_));
@@ -112,8 +112,9 @@ Result<void> Appender::check_outcome(PathView path) {
                      : "append the kept file, except what the path or a moved file already has, then remove it");
   saved_bytes_ += request.data.size();
   in_doubt_.reset();
-  // Do not call on_applied() here. It would hash the present contents, which a program may have edited since the
-  // request.
+  // If the stored file now ends with our data and has the expected size, record it as our own version. Do not use
+  // on_applied() for that, because it would record a hash of the local contents. A program may have edited those since
+  // the request, so the hash might not be that of the stored file.
   if (has_equal_data && tail->meta.size == saved_bytes_ && stored_.state() != StoredFile::State::superseded) {
     stored_.on_written(path, tail->meta, {.size = saved_bytes_});
   } else {

@@ -42,10 +42,10 @@ class Appender {
   // is_in_doubt() is true, call this before upload_part(). Errors: those of the backend.
   Result<void> check_outcome(PathView path);
   // Uploads the next part of the appended data. The append is normally conditional on the stored version that this
-  // mount knows, so that the kernel's cached pages still equal the stored file. That condition is dropped once another
-  // writer is known to have changed the file (StoredFile::State::superseded).
-  // Errors: stale_handle, not_found or already_exists if the condition fails. After another writer's change is known, a
-  // race with a writer gives would_block instead, so that the caller retries. Also any error of the backend.
+  // mount knows. This detects another writer's change, after which the kernel's cached pages differ from the stored
+  // file. Once such a change is known (StoredFile::State::superseded), appends are sent without the condition.
+  // Errors: those of the backend. A failed condition gives stale_handle, not_found or already_exists. In the state
+  // `superseded`, a lost race with another writer gives would_block instead, so that the caller retries.
   Result<void> upload_part(PathView path);
 
  private:

@@ -18,9 +18,9 @@ inline constexpr pid_t kUnknownProcess = 0;
 bool proc_shows_callers();
 
 // fatal_signal_of() tells whether `thread` has been killed. The kernel cannot end a killed thread before it has our
-// reply, so a long request must notice the kill. The kernel's INTERRUPT request is not suitable for that. It is sent
-// for every signal, although a timer signal must not make close() fail, and it is not sent while a killed process
-// closes its files.
+// reply, so a long request must notice the kill. The kernel's INTERRUPT request cannot be used for that, for two
+// reasons. It is also sent for harmless signals, such as a timer's, which must not make close() fail. And it is not
+// sent while a killed process closes its files.
 enum class FatalSignal : uint8_t { none, pending, unknown };
 FatalSignal fatal_signal_of(pid_t thread);
 

@@ -20,8 +20,8 @@ constexpr size_t kMaxPrefetchedEntries = 10'000;
 Result<uint64_t> DirectoryReader::open(NodeId id) {
   Result<Snapshot> snapshot = take_snapshot(id);
   if (is_missing(snapshot)) {
-    // If a file has taken the directory's path, describe() returns ESTALE. The kernel then looks the name up again and
-    // finds that file, which the caller may want to open.
+    // The directory is gone. If a file has taken its path, describe() returns ESTALE. The kernel then looks the name up
+    // again and finds that file, which the program may want to open. ENOENT would hide that file from the program.
     RAGFS_RETURN_IF_ERROR(resolver_.describe(id));
   }
   RAGFS_RETURN_IF_ERROR(snapshot);

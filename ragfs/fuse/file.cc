@@ -115,9 +115,10 @@ Descriptor File::add_descriptor(int flags) {
 Result<void> File::check_open(PathView path, int flags) {
   if (access_of(flags) == Access::read) return {};
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
-  // An open with O_TRUNC of a file that is already open must check that the path still leads to this file. Skip that
-  // check if a lookup has just read the file for this open (a reservation). The open is then the kernel's only retry
-  // after an ESTALE, so another ESTALE would reach the program.
+  // An open with O_TRUNC of a file that is already open may come through /dev/stdout, without a lookup of the path. It
+  // must therefore check that the path still leads to this file. Skip that check if the file has a reservation
+  // (descriptors.h), which shows that a lookup has just happened. The kernel is then repeating an open that failed with
+  // ESTALE. It does so only once, so the program would see a second ESTALE.
   const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
   if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
   RAGFS_RETURN_IF_ERROR(match_path(path));
@@ -134,8 +135,8 @@ Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
 }
 
 Result<void> File::open_stored(PathView path, int flags) {
-  // The state `emptied` would let the next write replace the stored file unconditionally. This open is for writing but
-  // has no O_TRUNC, so it must not have that right. End the state.
+  // In the state `emptied`, the next write would overwrite the stored file unconditionally. Only a program that has
+  // opened the file with O_TRUNC may do that. This open is for writing without O_TRUNC, so make the file `clean`.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
   RAGFS_RETURN_IF_ERROR(check_outcome(path));
@@ -143,9 +144,10 @@ Result<void> File::open_stored(PathView path, int flags) {
   // output of the command if the open of a redirection failed.
   const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
   const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
-  // An open normally checks that the file's version can still be read to its end. Skip that check if a lookup has just
-  // done it for this open (a reservation). The open is then the kernel's only retry after an ESTALE, so another ESTALE
-  // would reach the program.
+  // An open normally checks that the file's version can still be read to its end, and fails with ESTALE otherwise. A
+  // descriptor that only appends needs no such check. Also skip it if the file has a reservation (descriptors.h), which
+  // shows that a lookup has just made the check. The kernel is then repeating an open that failed with ESTALE. It does
+  // so only once, so the program would see a second ESTALE.
   const bool skips_check = only_appends || descriptors_.has_reservations();
   const OpenCheck check = skips_check ? OpenCheck::version_known : OpenCheck::readable_to_end;
   Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path, check); });
@@ -355,9 +357,10 @@ Result<void> File::store_pending_attributes(PathView path) {
 
 Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime_ns) {
   if (is_final(state_) || stored_.state() == StoredFile::State::superseded) return {};
-  // If the file is not in use, any stored version of the same size will later count as the result of our change. That
-  // test needs no request to the backend now. Mistaking another writer's version for ours is harmless here: only the
-  // kernel's cached pages have the old data, and the next open drops them.
+  // The coming rename or change of attributes may give the file a new version, which we must later recognize as ours.
+  // If the file is not in use, expect only the same size, which needs no request to the backend now. Another writer's
+  // version of that size would then count as ours. That is harmless, because only the kernel's cached pages have the
+  // old data, and the next open drops them.
   if (!is_in_use()) {
     stored_.expect_change({.size = stored_.info().size});
     update_status();

@@ -40,9 +40,9 @@ enum class FlushCause : uint8_t {
   close,  // close(2); the program may still have a duplicate of the descriptor, and go on writing
   sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
   // No program has declared the contents complete, so more writes may follow. Such a flush comes from a timer, a
-  // rename, the kernel's RELEASE request, or the end of the mount. It also comes from a close after a failed write has
-  // left the contents incomplete, if the process is known to have a duplicate of the descriptor, through which it can
-  // repeat that write.
+  // rename, the kernel's RELEASE request, or the end of the mount.
+  // A close(2) also uses this cause if a write has failed and the process still has a duplicate of the descriptor. The
+  // cause `close` would discard the incomplete contents, although the process can still repeat that write.
   implicit,
 };
 
@@ -61,8 +61,9 @@ class File {
     uint64_t unknown_appends = 0;  // the number of appends that may or may not have been stored
     bool is_failing = false;       // flush() is likely to return an error
 
-    // Returns whether a FUSE lookup may reply with this file without further checks, given that a stat of the path has
-    // returned `found`. The result false is not final: match_lookup() may still find that the path leads to this file.
+    // A quick test for a FUSE lookup, which sends no request: returns true if the path still leads to this file.
+    // `found` is the result of a stat of the path. If this returns false, the path may still lead to this file, and
+    // File::match_lookup() must decide.
     bool matches(const Result<FileInfo>& found) const;
   };
 
@@ -115,8 +116,8 @@ class File {
 
   // Uploads the changes, and retries transient errors until `deadline`. If the upload fails, the changes are kept in
   // the staging directory. A later flush() tries again, unless the state has become `conflicted`.
-  // Contents with a gap are not uploaded. flush() then returns the error of the failed write, and discards the changes
-  // if the last writer is closing the file.
+  // If a failed write has left bytes missing (a gap), flush() uploads nothing and returns the error of that write. It
+  // also discards the changes if no descriptor stays open for writing, because nothing can repeat the write then.
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
   // Handles an upload that has failed with `error`: keeps the changes in the staging directory, and logs the failure.
   void on_failed_upload(PathView path, const Error& error);
@@ -160,8 +161,9 @@ class File {
   void update_status();
   // Whether the result of one of our own requests is still unknown, so that check_outcome() has work to do.
   bool is_in_doubt() const;
-  // Whether a program that has truncated the file may write its data only after the current close. This happens if a
-  // shell closes a duplicate of the descriptor before it writes, or if two programs have truncated the file.
+  // Whether a program that has truncated the file may still write the new data after the close(2) that is being
+  // handled. That is assumed if the file is still empty, because a shell closes a duplicate of the descriptor before it
+  // writes. It is also assumed if two open descriptors have truncated the file, because only one is closing.
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
   // Returns stale_handle for an open for writing in two cases: the file's changes can never be uploaded (the state
@@ -186,15 +188,16 @@ class File {
   // change removes the gap, because a database rolls back in its own way and need not repeat the write.
   void fill_gap(Range range);
   // Handles a flush() of a file that lacks the bytes of a failed write, and returns the error of that write. If no
-  // other descriptor is open for writing, it discards the changes. They are not kept in the staging directory, because
-  // both the write and the close have reported the error to the program, and because the staging disk is probably full.
-  // Only data that an earlier failed upload has already kept stays there.
+  // other descriptor is open for writing, it discards the changes. Unlike after a failed upload, it keeps no copy in
+  // the staging directory, because the program has received the error, and because the staging disk is probably full.
+  // If an earlier upload of the file has failed, however, the copy that was kept at that time is not removed.
   Error refuse_incomplete(PathView path, FlushCause cause);
   // Writes the note beside the staged file (staging.h) that tells the user how to recover the data if the mount is
   // killed. Removes the note if a file in `state` has no changes to recover.
   Result<void> describe_changes(PathView path, FileState state);
-  // Asks the storage whether the path still leads to this file, which updates has_lost_path(). This is needed for a
-  // request that may have come through a descriptor, because no lookup precedes such a request.
+  // Asks the storage whether the path still leads to this file, which updates has_lost_path(). Normally the kernel's
+  // lookup of the path has just tested that. But a call through an open descriptor, such as fchmod(2), needs no lookup,
+  // so another writer may have replaced the file without this mount noticing.
   Result<void> match_path(PathView path);
   Result<void> match_version(PathView path, const Result<FileInfo>& found);
   // Makes one attempt to upload the changes. flush() does the retries.
@@ -211,8 +214,8 @@ class File {
   ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
-  // The number of open descriptors that have truncated the file during its present replacement, that is, since its
-  // state became `replaced` or `emptied`.
+  // The number of descriptors that were opened with O_TRUNC and may still be open. It is reset to 0 when the file is
+  // neither `replaced` nor `emptied`, that is, when no program is replacing it any longer.
   uint32_t replacers_ = 0;
   // The number of bytes at the start of the contents that have not changed since the last upload.
   uint64_t unchanged_bytes_ = 0;

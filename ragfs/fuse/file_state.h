@@ -25,10 +25,11 @@ enum class FileEvent : uint8_t {
   append,    // a write with O_APPEND
   edit,      // a write without O_APPEND, or a change of the file's size
   truncate,  // an open with O_TRUNC
-  // The backend has all changes. This event is also used to leave the state `emptied` when the file is opened for
-  // writing again, without O_TRUNC.
+  // The backend has all changes. File also applies this event to an `emptied` file that is opened for writing without
+  // O_TRUNC. The file then becomes `clean`, so that this open cannot overwrite the stored file unconditionally.
   saved,
-  // The backend has all changes, but a program has truncated the file and may not have written its data yet.
+  // Like `saved`, but a program has truncated the file and may still be about to write the new data, as the shell is in
+  // `echo x > f`. A `replaced` file therefore becomes `emptied` instead of `clean`.
   saved_empty,
   failed,  // an upload has failed, and may succeed later
   // The changes can never be uploaded. Either they conflict with another writer's change, or a failed write has left
@@ -37,9 +38,10 @@ enum class FileEvent : uint8_t {
   unlink,
 };
 
-// Returns the state after `event`. Only the event `truncate` gives a file the right to an unconditional upload (the
-// state `replaced`), and the events `saved` and `failed` end that right. A descriptor that has been open for long, or a
-// late retry, therefore never overwrites the changes of another writer.
+// Returns the state after `event`. Only the state `replaced` uploads unconditionally, and a file can reach it only
+// after an open with O_TRUNC (the event `truncate`). The events `saved` and `failed` end that state. A later write
+// through a descriptor that has stayed open, or the retry of a failed upload, is therefore conditional, and never
+// overwrites the changes of another writer.
 constexpr FileState next_state(FileState state, FileEvent event) {
   using enum FileState;
   // clang-format off

@@ -51,8 +51,9 @@ dev_t device_at(const std::string& directory) {
   return makedev(status.stx_dev_major, status.stx_dev_minor);
 }
 
-// Returns false once an unmount is complete. By then, the kernel has sent all changed pages, but it may have omitted
-// the RELEASE request for the last open file.
+// Returns whether the kernel is still connected to this mount, which it is until an unmount is complete. After an
+// unmount, no page that was changed through mmap() is left to fetch, because the kernel has sent them all. A file may
+// still seem to be open then, because the kernel may omit the RELEASE request for the last open file.
 bool is_connected(fuse_session* session) {
   pollfd device = {.fd = fuse_session_fd(session), .events = 0, .revents = 0};
   return ::poll(&device, 1, /*timeout=*/0) <= 0;
@@ -77,9 +78,9 @@ struct MappedSyncResult {
 // Opens each file that a program may have mapped for writing, through the mount point, and calls fsync() on it. This
 // function must run on a thread of its own, because it closes that thread's copies of the process's descriptors.
 void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult& result) {
-  // Give this thread a descriptor table without /dev/fuse. The thread waits uninterruptibly for replies from our own
-  // mount. After a SIGKILL, only the last close of /dev/fuse ends that wait, so a copy in this thread would keep the
-  // process from ever exiting.
+  // Give this thread its own descriptor table, without /dev/fuse. The thread's system calls wait for replies from our
+  // own mount, and no signal interrupts that wait. After a SIGKILL no reply comes, and the kernel ends the wait only
+  // when /dev/fuse has been closed. If this thread kept /dev/fuse open, the process could therefore never exit.
   if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
   for (const Node& node : parts.nodes.within(PathView())) {
     if (!node.file) continue;
@@ -90,7 +91,8 @@ void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult&
 
     const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
     const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    // EIO indicates an outage. Give up, because it is more urgent that stop() saves the data that is already staged.
+    // EIO indicates an outage of the storage, so skip the remaining files. It is more urgent that FuseMount::stop()
+    // goes on to save the changes that are already in the staging directory.
     if (!file && errno == EIO) return;
     if (!file) continue;
     // If the open has revealed that another host changed the file, the descriptor refers to that host's version, which

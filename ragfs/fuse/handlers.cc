@@ -14,9 +14,9 @@
 namespace ragfs::fuse {
 namespace {
 
-// How long the kernel may cache the attributes of a file, and the lookup of a directory's name. The kernel may not
-// cache the lookup of a file's name, or the attributes of a directory, at all. Every open and stat therefore sends a
-// request to this mount, which prevents stale reads (docs/internals/fuse.md).
+// How long the kernel may cache a file's attributes, and the result of looking up a directory's name. In contrast, the
+// kernel never caches the lookup of a file's name, or a directory's attributes. Every open and stat therefore sends a
+// request to this mount, so even the long timeout causes no stale reads (docs/internals/fuse.md).
 constexpr double kFileAttributeTimeoutSeconds = 86'400;
 constexpr double kDirectoryNameTimeoutSeconds = 1;
 
@@ -88,8 +88,8 @@ fuse_entry_param entry_of(const MountParts& parts, const NodeInfo& found) {
   return entry;
 }
 
-// If a reply cannot be delivered, the kernel never learns of the inode reference or the open file that the reply passes
-// to it, and so will never release them. This function and the handlers below then release them instead.
+// A reply can give the kernel a reference to an inode, or an open file, which the kernel releases later. If the reply
+// cannot be delivered, the kernel never does so. This function and the handlers below then release it themselves.
 void reply_entry(fuse_req_t request, const Result<NodeInfo>& found) {
   if (!found) return reply_error(request, found.error());
   MountParts& parts = parts_of(request);

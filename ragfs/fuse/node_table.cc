@@ -92,10 +92,9 @@ void NodeTable::erase_path(const Node& node) {
 
 void NodeTable::unlink_nodes(PathView path) {
   for (const Node& node : within(path)) {
-    // Do not mark a file that is in use as removed if another host has already moved or replaced it. The present
-    // removal then deletes whatever has taken the file's path, and must not discard this file's changes. The same holds
-    // for every file below a removed directory: the directory was empty in the backend, so those files were no longer
-    // in it.
+    // Marking a file as removed discards its pending changes. Do not do that to a file in use that another host has
+    // already moved or replaced, because our removal has then deleted some other file. This also covers every file
+    // below `path`: a directory can be removed only if it is empty in the backend, so those files had already left it.
     const bool is_elsewhere = node.file && (node.path.view() != path || node.file->has_lost_path());
     if (is_elsewhere && node.file->is_in_use()) continue;
     if (node.file) node.file->on_unlinked();

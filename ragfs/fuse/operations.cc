@@ -73,8 +73,8 @@ Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
   Result<void> done = node.file->resize(node.path, size);
   if (done) done = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
   node.file->close(descriptor.access);
-  // If this open should have told the kernel to drop the file's cached pages, make the next open do so instead. This
-  // open is internal, so the kernel gets no reply to it.
+  // `keeps_pages` false means that the reply to this open must tell the kernel to drop the file's cached pages. But
+  // this open was made by the mount itself, so it has no reply. Make the next open tell the kernel instead.
   if (!descriptor.keeps_pages) node.file->suspect_pages();
   write_back_.update(node);
   return done;
@@ -129,9 +129,9 @@ void Operations::release(NodeId id, Descriptor descriptor) {
     file.close(descriptor.access);
     RAGFS_DCHECK((descriptor.access == Access::read) == (descriptor.writer == kNoWriter));
     if (descriptor.access != Access::read) {
-      // Upload if this was the file's last open for writing, or if it has changes that no close(2) has uploaded. The
-      // kernel can send changes through mmap() after the last close(2). Make only one attempt, because no program waits
-      // for the result of a RELEASE; WriteBack does the retries.
+      // Upload if no other open of the file for writing is left, or if this open has changes that no close(2) has
+      // uploaded. Such changes can come from mmap(), whose pages the kernel may send after the last close(2). Make only
+      // one attempt, because no program waits for the result of a RELEASE; WriteBack does the retries.
       const bool uploads =
           !file.descriptors().has_writers() || writers_.awaits_close(node->inode_number, descriptor.writer);
       writers_.remove(node->inode_number, descriptor.writer);

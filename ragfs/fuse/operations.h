@@ -45,10 +45,13 @@ class Operations {
   Result<Bytes> read(NodeId id, uint64_t offset, uint64_t size);
   Result<void> write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller);
   Result<void> resize(NodeId id, uint64_t size, Caller caller);
-  // close() handles close(2) of a descriptor that is open for writing. sync() handles fsync(2) of a file or directory.
-  // Errors: those of File::flush(). If it is unknown whether an append was stored, each open for writing also gets `io`
-  // once. Not every close uploads the file (writers.h). A close that does not upload repeats the error of the last
-  // failed close or fsync of the same open file, for as long as the file still cannot be uploaded.
+  // close() handles close(2) of a descriptor that is open for writing; writers.h says which closes upload the file.
+  // sync() handles fsync(2) of a file or directory.
+  // Errors:
+  // - those of File::flush();
+  // - io if it is unknown whether an append was stored, which is reported to each open of the file for writing;
+  // - for a close that does not upload, the error of the last failed close or fsync of the same open file, for as long
+  //   as the file still cannot be uploaded.
   Result<void> close(NodeId id, Caller caller);
   Result<void> sync(NodeId id, Caller caller);
 

@@ -32,7 +32,8 @@ void RequestLoop::stop() {
 void RequestLoop::before_blocking() {
   if (leader_.load() != std::this_thread::get_id()) return;
   leader_ = std::thread::id();
-  // The result is ignored. The pool already has a thread, namely this one, so wake() can fail only after stop().
+  // Wake another thread of the pool, which becomes the leader and receives the next requests. The result is ignored:
+  // the pool already has a thread, namely this one, so wake() can fail only after stop().
   (void)pool_.wake();
 }
 

@@ -125,10 +125,10 @@ Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::never()});
     return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
   }
-  // The lookup has failed, but replies with the known directory or symlink. Its error need not be saved for the
-  // thread's next request, because that request asks the backend anyway. A directory's timeout is saved nevertheless,
-  // so that the lookup of the next name in the path fails at once. Otherwise a backend that does not answer would cost
-  // one timeout for each directory of the path.
+  // The storage has failed, so reply with the directory or symlink that this mount already knows. The program still
+  // gets an error, because the kernel's next request asks the storage again. But if the lookup of a directory has timed
+  // out, save that error, so that the lookup of the next name in the path does not ask the storage. Otherwise a storage
+  // that does not answer would cost one timeout for each directory of the path.
   if (known->kind == FileKind::directory && found.error().code == ErrorCode::timeout) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::in_ms(kDirectoryErrorMs)});
   }
@@ -149,8 +149,8 @@ Result<void> Resolver::take_lookup_error(NodeId id, pid_t thread) {
 }
 
 Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
-  // First try without the path's lock, which is not needed if the file or directory that this mount knows at the path
-  // is unchanged in the backend. An upload holds that lock, and a long upload must not delay `ls -l`.
+  // First try without the path's lock, because an upload holds that lock, and a long upload must not delay `ls -l`. The
+  // lock is not needed if the backend still has the file or directory that this mount already knows at the path.
   if (const std::optional<Node> known = nodes_.newest(path); known && !is_retrying(path, thread)) {
     Result<FileInfo> found = stat(path);
     if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
@@ -215,10 +215,10 @@ bool Resolver::is_retrying(PathView path, pid_t thread) {
   return found != retries_.end() && found->second.path.view() == path;
 }
 
-// After an open has failed with ESTALE, the thread's lookups read the file's data in advance for the kernel's second
-// open. This function ends that behavior, but only after two lookups have failed. One failure is not enough: if the
-// lookup of a name that the kernel already knew fails, the kernel sends a second lookup. That lookup may find a new
-// file, and the open then follows.
+// After an open has failed with ESTALE, `retries_` records that the kernel will repeat the thread's lookup and open. If
+// the lookup fails, as for a removed file, no open follows, so this function removes the record. It does so only at the
+// second failure, because the kernel repeats a failed lookup of a name that it already knew. That further lookup may
+// find a new file, and the open then follows after all.
 void Resolver::on_failed_lookup(pid_t thread) {
   const MutexLock lock(mutex_);
   const auto found = retries_.find(thread);

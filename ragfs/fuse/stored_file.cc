@@ -183,14 +183,15 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
   if (!found) return state_ == State::absent ? Match::certain : Match::none;
   if (found->kind != FileKind::file) return Match::none;
   if (state_ == State::current && is_same_version(info_, *found)) {
-    // If the version is not known, is_same_version() has compared only the size, time and permission bits. A rename or
-    // a change of attributes by this mount may have produced a new version even if those are equal. So call adopt(),
-    // which forgets the possibly outdated `version_`.
+    // If `info_` has no version hash, is_same_version() has compared only the size, time and permission bits. Our own
+    // rename or change of attributes may have left those equal and still have produced a new version. The version
+    // string in `version_` may thus be outdated, so call adopt(), which clears it.
     if (expected_change_ && info_.version_hash == 0) adopt(*found, content_hash_);
     return Match::certain;
   }
 
-  // Without a hash of the expected data, only the attributes can identify the result of our own change.
+  // `found` is not the known version, but it may be the result of our own change, such as a rename. If we have no hash
+  // of the data that this change should leave, accept `found` if it has the expected size and modification time.
   if (has_expected_attributes(*found) && !expected_change_->content_hash) return compare_attributes(*found);
   return compare_content(path, *found);
 }

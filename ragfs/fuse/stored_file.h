@@ -77,8 +77,10 @@ class StoredFile {
   bool accept(const FileContent& content);
   void unpin() { pinned_.reset(); }
 
-  // Records the version that our own write has produced as the current one. If `meta` has no version, the state usually
-  // becomes `unnamed`. The next match_version() then recognizes the new version by the size and hash in `written`.
+  // Records the version that our own write has produced, which `meta` gives, as the current one. If the backend has not
+  // returned a version, the state becomes `unnamed`. The next match_version() then recognizes our version by the size
+  // and hash in `written`. The exception is an unencrypted backend in this process's memory, which may have no versions
+  // at all; its state becomes `current`.
   void on_written(PathView path, const FileMeta& meta, const Fingerprint& written);
   void on_superseded() { state_ = State::superseded; }
 
@@ -113,7 +115,8 @@ class StoredFile {
   FileInfo info_ = {.mode = kDefaultFileMode};
   // The version string. It may be empty, because a stat returns only a hash of the version.
   std::string version_;
-  // The hash of the data. open() also uses it to verify a cache hit of try_read(), which comes without a version.
+  // The hash of the data. ExportedTree::try_read() returns cached data without its version, so open() compares that
+  // data with this hash to learn whether it is still the data of this version.
   std::optional<uint64_t> content_hash_;
   // The data of a small or encrypted file, which is held in memory while the file is open. It does not include the
   // bytes that this mount has appended since the data was read.

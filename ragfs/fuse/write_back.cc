@@ -115,8 +115,9 @@ bool WriteBack::is_being_copied(const Node& node) const {
   const uint64_t size = status.shown.size;
   const bool rewrites_file = tree_.traits(node.path).costs.partial_write == PartialWrite::rewrites_file;
   if (status.state == FileState::appended && !rewrites_file) return false;
-  // An upload counts as cheap if the file is small, or has doubled in size since its last upload. Uploading at each
-  // doubling keeps the total cost linear in the size of the file.
+  // Do not skip a cheap upload, unless it would replace the file's old content. An upload counts as cheap if the file
+  // is small, or has doubled in size since its last upload. Uploads at each doubling have a total cost that is linear
+  // in the size of the file.
   const bool is_cheap = size <= kMinFileBytes || size >= 2 * status.stored.size;
   if (is_cheap && !node.file->replaces_stored_data()) return false;
   const MutexLock lock(mutex_);

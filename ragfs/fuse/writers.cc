@@ -33,9 +33,9 @@ void Writers::remove(uint64_t inode, WriterId id) {
 }
 
 void Writers::add_author(Writer& writer, pid_t process) {
-  // `authors` holds the processes that have written since the last close that uploaded. The set grows while uploads
-  // fail, so it is bounded. Beyond the limit, kUnknownProcess is added instead, which makes a close by any process
-  // upload the file.
+  // `authors` holds the processes that have written since the last close that uploaded. A failed upload does not clear
+  // the set, so it needs a size limit. Once the set is full, a further process is recorded as kUnknownProcess. A close
+  // by any process then uploads the file, so the close of the unrecorded process is not missed.
   constexpr size_t kMaxAuthors = 1'024;
   writer.authors.insert(writer.authors.size() < kMaxAuthors ? process : kUnknownProcess);
   writer.has_changed_file = true;
@@ -110,8 +110,8 @@ bool Writers::uploads_at_close(uint64_t inode, Caller caller) {
 bool Writers::has_copy(uint64_t inode, Caller caller) {
   {
     const MutexLock lock(mutex_);
-    // If the file has been opened for writing several times, /proc cannot show from which of those opens a remaining
-    // descriptor comes.
+    // If several opens of the file for writing are in use, /proc cannot show which of them a descriptor comes from.
+    // Another descriptor of the process may then not be a copy of this one, so report that no copy is known.
     if (by_inode_[inode].size() > 1) return false;
   }
   return device_ != 0 && has_writable_descriptor(caller.thread, device_, inode);

@@ -34,11 +34,13 @@ struct Caller {
   WriterId writer = kNoWriter;
 };
 
-// In all methods, `inode` is the st_ino of the file. The writer's ID must come from add(), except that on_write(),
-// on_resize(), on_failure(), has_unknown_appends() and acknowledge_appends() also accept kNoWriter.
+// In all methods, `inode` is the st_ino of the file, and `id` or `caller.writer` must be an ID that add() has returned.
+// on_write(), on_resize(), on_failure(), has_unknown_appends() and acknowledge_appends() also accept kNoWriter, which
+// stands for a descriptor that is not open for writing; they then do nothing.
 class Writers {
  public:
-  // `device` is the st_dev of the mount. Without this call, every close uploads.
+  // `device` is the st_dev of the FUSE mount, by which its files are recognized in /proc. Until this call, the class
+  // does not read /proc, and therefore decides that every close(2) must upload the file.
   void start(dev_t device) { device_ = proc_shows_callers() ? device : 0; }
 
   // Registers a new writer, which is one open(2) for writing, made by `thread` with `flags`. `unknown_appends` is the
@@ -68,9 +70,10 @@ class Writers {
   bool uploads_at_close(uint64_t inode, Caller caller);
   // Whether the closing process is known to keep a duplicate of the descriptor that it is closing.
   bool has_copy(uint64_t inode, Caller caller);
-  // Whether the program may never see the result of this close. That is so if the process is exiting, or if it opened
-  // the file and still has a copy of the descriptor. In the second case, the close may be part of a dup2(), which
-  // discards errors.
+  // Whether the program may never see an error that this close(2) returns. That is so in two cases:
+  // - The process is exiting, so the kernel closes the descriptor for it.
+  // - The process has opened the file and still has a copy of the descriptor. The close may then come from dup2(),
+  //   which closes its target descriptor and discards any error.
   bool may_lose_result(uint64_t inode, Caller caller);
 
   // `unknown_appends` is the number of the file's appends that may or may not have been stored. Returns whether that

@@ -55,9 +55,9 @@ struct DiskTierEvents {
   // `before_reinsert` is called before those records are read. It returns a ticket: a sequence number with which
   // `reinsert` detects the keys that were put or erased after this call (change_tracker.h).
   std::function<uint64_t()> before_reinsert;
-  // Called for each record of a removed bucket that should be written again. `ticket` is the sequence number that
-  // `before_reinsert` has returned. An eviction passes the records that had a hit since they were written. A purge,
-  // which removes all keys with given prefixes, passes the records of all other keys.
+  // When a bucket is removed, this is called for each of its records that should be written again. An eviction passes
+  // the records that had a hit since they were written. A purge, which removes all keys with given prefixes, passes the
+  // records of all other keys. `ticket` is the sequence number that `before_reinsert` has returned.
   std::function<void(DiskRecord record, uint64_t ticket)> reinsert;
 };
 

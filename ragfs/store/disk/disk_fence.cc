@@ -96,8 +96,8 @@ void DiskFence::run() {
     if (!fenced()) check(*next);
     const MutexLock lock(mutex_);
     checking_ = false;
-    // Once the disk is fenced, drop the request for a postponed check. Only a check would clear that request, and
-    // checks no longer run. wait_for_request() would therefore return it again and again, and this loop would spin.
+    // `deferred_` requests the repetition of a health check, and is normally cleared by that check. A fenced disk gets
+    // no more checks, so clear it here. Otherwise wait_for_request() would keep returning it, and this loop would spin.
     if (fenced()) deferred_ = CheckRequest{};
     changed_.notify_all();
   }

@@ -142,8 +142,8 @@ class DiskFence {
   bool checking_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t next_sync_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // A health check of the disk that must be repeated at next_sync_ns_, because the rate limit of syncfs made it skip
-  // that call.
+  // syncfs may run only once per interval. If a health check of the disk had to skip syncfs for that reason, its
+  // request is stored here, and the check is repeated at next_sync_ns_.
   CheckRequest deferred_ RAGFS_GUARDED_BY(mutex_);
   // The monotonic time of the first I/O error since a health check last found the disk working; 0 = no such error.
   int64_t first_failure_ns_ RAGFS_GUARDED_BY(mutex_) = 0;

@@ -32,9 +32,9 @@ class DiskIo {
   int open_directory(const std::string& path);
   // After a fence, closes the directory descriptor. Returns false while calls are in flight; the caller retries later.
   bool close_directory() {
-    // Read the counter with fetch_add(0), because a read-modify-write, unlike a load, synchronizes with the later
-    // increments in invoke(). A system call that starts after this point therefore sees that the disk is fenced, and
-    // does not use the descriptor that is closed here.
+    // invoke() increments `in_flight_`, and then tests whether the disk is fenced. If the counter is 0 here, every
+    // later call must see the fence, so that it does not use the descriptor that is closed below. fetch_add(0)
+    // guarantees that, because a read-modify-write, unlike a load, synchronizes with the later increments.
     if (in_flight_.fetch_add(0) != 0) return false;
     directory_.close();
     return true;

@@ -98,7 +98,8 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
   if (!begun || (directory.was_clean() && !config_.attach)) return begun;
   const int probed = prober.probe();
-  // The class `ignore` contains success (0) and the errors that do not indicate a disk failure, such as ENOSPC.
+  // Use the disk if it has passed the test, or if the test has failed with an error that does not indicate a disk
+  // failure, such as ENOSPC. errno_class() returns `ignore` in both cases.
   if (errno_class(-probed) == ErrnoClass::ignore) return {};
   const bool follows_crash = had_owner_ && !config_.attach;
   return fail(ErrorCode::io,
@@ -124,9 +125,9 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
     }
     bucket_ids_.clear();
   }
-  // While this Window exists, the index remembers the deletes of all keys, and refuses to insert the deleted records.
-  // Add the deletes that earlier runs have logged (the tombstones) to them, so that recover_bucket() does not index a
-  // record that an earlier run has deleted.
+  // Keep recover_bucket() from indexing deleted records. While the Window exists, `pending` remembers every delete, and
+  // the index refuses to insert a record that such a delete covers. The loop adds the deletes that earlier runs have
+  // logged (the tombstones).
   PendingTombstones& pending = index_.pending_tombstones();
   window_ = std::make_unique<PendingTombstones::Window>(pending);
   for (const Tombstone& tombstone : loaded.tombstones) pending.add(tombstone.hash, tombstone.generation);
@@ -158,10 +159,10 @@ void DiskRecovery::join() {
   if (thread_.joinable()) thread_.join();
 }
 
-// Recovery normally stops when the tier is closing. But if the file OWNER, which holds the directory's ID, was missing,
-// recovery goes on until it has deleted all buckets, and only a fence stops it. The directory has a new ID by now, so
-// the next run would report any remaining bucket as damaged, and keep it as a `*.bad` file. This matters for a short
-// command, such as `ragfs doctor`, which closes the tier soon after opening it.
+// Recovery normally stops when the tier is closing. The exception is a directory whose file OWNER was missing, and
+// which has therefore got a new ID. Its buckets still have the old ID, so the next run would report them as damaged and
+// keep them as `*.bad` files. Recovery therefore goes on until it has deleted all of them, unless the disk is fenced.
+// This matters for a short command, such as `ragfs doctor`, which closes the tier soon after opening it.
 bool DiskRecovery::should_stop() const {
   return had_owner_ ? status_.closing_or_fenced() : status_.state() == DiskState::fenced;
 }

@@ -146,8 +146,8 @@ bool DiskTier::check_for_hangs() {
 }
 
 bool DiskTier::release() {
-  // Test whether any thread is in read() or purge() before the descriptors are released. A thread that enters after
-  // this test sees that the disk is fenced and takes no descriptor, so an idle tier stays idle.
+  // `idle` says that no read or purge is running, and so none can hold a descriptor. It cannot become outdated below,
+  // because a read() or purge() that starts later sees that the disk is fenced, and takes no descriptor.
   const bool idle = callers_.load() == 0 && reader_->reap() == 0;
   index_->disable();
   index_->free_memory();

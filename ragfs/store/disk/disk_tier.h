@@ -78,10 +78,9 @@ class DiskTier {
   // Suspends the tier while a system call hangs, and resumes it afterwards. A suspended tier starts no new I/O.
   // Returns true if it is suspended. SecondTier's control thread calls this periodically.
   bool check_for_hangs();
-  // Call this after a fence. It frees the index, and closes the descriptors that are not in use. A running read or
-  // purge may still hold descriptors, so call it repeatedly until it returns true, which means that all descriptors are
-  // closed. That result is reliable only after DiskTier::close() has returned, because the tier's own threads also hold
-  // descriptors.
+  // After a fence, frees the index and closes the tier's descriptors, so that the disk can be unmounted. Returns false
+  // while a running read or purge may still hold a descriptor; call it again then. The tier's own threads also hold
+  // descriptors, so the result true proves that all are closed only after DiskTier::close() has returned.
   bool release();
   // Stops all threads. Records a clean shutdown in the directory if recovery has finished and all logged deletes are
   // durable. Idempotent.

@@ -28,17 +28,18 @@ namespace ragfs {
 enum class FenceRule : uint8_t {
   kFenceNowClass,  // ENODEV, ENXIO, EROFS and ESHUTDOWN fence the disk at once
   kCheckClass,     // EIO and similar errors trigger a health check of the disk
-  // Errors that do not suggest a disk failure, such as ENOSPC and EMFILE, never fence the disk. Only a patch in
-  // tests/mutants reads this switch.
+  // Errors that do not suggest a disk failure, such as ENOSPC and EMFILE, never fence the disk. Turning this rule off
+  // has an effect only together with its patch in tests/mutants.
   kIgnoreClass,
-  // Only the result of fstat decides whether the disk has failed; a failed syncfs does not fence it. Only a patch in
-  // tests/mutants reads this switch.
+  // Only the result of fstat decides whether the disk has failed; a failed syncfs does not fence it. Turning this rule
+  // off has an effect only together with its patch in tests/mutants.
   kVerdictIsFstat,
   kSyncOnWriteKind,  // after a failed open or modifying call, the disk's health check runs syncfs
-  // After a failed read, the disk's health check does not call syncfs. Only a patch in tests/mutants reads this switch.
+  // After a failed read, the disk's health check does not call syncfs. Turning this rule off has an effect only
+  // together with its patch in tests/mutants.
   kNoSyncOnReadKind,
-  // However many errors arrive during a health check of the disk, they queue only one more check. Only a patch in
-  // tests/mutants reads this switch.
+  // However many errors arrive during a health check of the disk, they queue only one more check. Turning this rule off
+  // has an effect only together with its patch in tests/mutants.
   kSingleCheck,
   kSyncRateLimit,      // syncfs runs at most once per interval
   kStatWithoutHandle,  // without a directory descriptor, the disk's health check calls stat on the path

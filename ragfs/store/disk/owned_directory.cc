@@ -55,10 +55,10 @@ Result<void> check_directory_without_owner(const std::string& path, const std::v
 
 }  // namespace
 
-// Registers the descriptor with close_on_fork(), because a forked child must not keep the lock. The open() does not run
-// inside a DeferFork, because a hung disk would then block fork(). A child that is forked between the open() and the
-// registration therefore keeps a copy of the descriptor. release() unlocks explicitly, so that such a copy does not
-// keep the lock alive.
+// Opens the descriptor of a lock, and registers it with close_on_fork(), because a forked child must not keep the lock.
+// Normally a DeferFork would block fork() between those two steps. It is not used here, because fork() would then hang
+// if the open() hangs on a failed disk. A child that is forked between the steps therefore keeps a copy of the
+// descriptor. release() unlocks explicitly, so that such a copy does not keep the lock alive.
 int OwnedDirectory::LockHandle::open(DiskIo& io, const std::string& name, int flags) {
   if (const int result = io.open(name, flags, fd); result < 0) return result;
   guard = close_on_fork(fd.get());

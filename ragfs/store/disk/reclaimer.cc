@@ -54,7 +54,8 @@ bool Reclaimer::has_space(uint64_t bytes) {
 // Without the rate limit, a burst of failing writes would therefore evict everything.
 void Reclaimer::on_quota_exceeded() {
   const int64_t now_ns = config_.clock->monotonic_ns();
-  // quota_until_ns_ - kQuotaDurationNs is the time of the last update.
+  // Return if the capacity was lowered less than kQuotaUpdateIntervalNs ago. The time of that last update is
+  // quota_until_ns_ - kQuotaDurationNs.
   if (now_ns < quota_until_ns_.load() - kQuotaDurationNs + kQuotaUpdateIntervalNs) return;
   quota_bytes_.store(used_bytes());
   quota_until_ns_.store(now_ns + kQuotaDurationNs);
@@ -98,8 +99,9 @@ Deadline Reclaimer::run_pass() {
     requested = std::exchange(requested_bytes_, 0);
   }
   prober_.probe_if_due();
-  // Free an eighth of a bucket more than the writers have requested. With this margin, a pass frees space even if no
-  // writer is waiting, for example after on_quota_exceeded() has set the capacity to the current usage.
+  // Evict until there is room for the bytes that the writers have requested, plus an eighth of a bucket. Without this
+  // margin, nothing would be evicted after on_quota_exceeded(), which sets the capacity to exactly the current usage,
+  // unless a writer had requested space.
   const uint64_t target = requested + config_.bucket_bytes / 8;
   bool enough = has_space(target);
   // Limit the evictions by the current number of buckets, so that the loop ends even if writers keep adding buckets.
@@ -122,13 +124,14 @@ Deadline Reclaimer::run_pass() {
 void Reclaimer::compact_log() {
   if (files_.has_strays()) remove_strays();
   if (files_.has_strays() || status_.recovering()) return;
-  // The compaction drops only the logged deletes (tombstones) whose generation number is below a threshold, and that
-  // threshold is at most `latest`. It runs later, on the log's thread. Tombstones that are added in the meantime have
-  // at least the generation `latest`, so the compaction keeps them.
+  // The compaction drops the logged deletes (tombstones) whose generation number is below the minimum that is computed
+  // here. It runs later, on the log's thread, and must keep the tombstones that are added in the meantime. Those have
+  // at least the generation `latest`, so the minimum includes `latest`.
   const uint64_t latest = index_.latest_generation();
-  // Read the lowest generation of the writes in progress first, and that of the buckets second. Each write registers
-  // its lowest generation in a PendingTombstones::Window, and keeps the Window until its bucket is in buckets_. With
-  // this order, a write that finishes between the two reads is therefore seen by at least one of them.
+  // The compaction must keep every delete that may apply to a record, whether that record is in a bucket or still being
+  // written. Ask for the oldest generation of the writes in progress first, and for that of the buckets second. A write
+  // counts as in progress until its bucket is in buckets_, so in this order, a write that finishes between the two
+  // calls is seen by at least one of them.
   const uint64_t oldest_in_progress = index_.pending_tombstones().oldest_generation();
   tombstones_.request_compaction(std::min({latest, oldest_in_progress, buckets_.oldest_generation()}));
   RAGFS_PAUSE_POINT("disk.compact");
@@ -282,10 +285,10 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
-    // Pass the records that the purge keeps to `reinsert`, which writes them again. It discards a record if its key has
-    // changed since `ticket` was taken. The caller of a purge holds a SecondTier::ScanGuard, which makes every key
-    // count as changed, so all these records would be discarded. A for_scan() ticket ignores the ScanGuard, but still
-    // detects a put or erase of the record's own key.
+    // Pass the records that the purge keeps to `reinsert`, which writes them again unless their key has changed since
+    // `ticket` was taken. During a purge, however, the caller holds a SecondTier::ScanGuard, which makes every key
+    // count as changed. for_scan() therefore marks the ticket, so that only a real put or erase of a record's key
+    // counts as a change. Otherwise all of these records would be discarded.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

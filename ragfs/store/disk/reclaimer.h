@@ -51,9 +51,9 @@ class Reclaimer {
   // Stops the background thread, and waits for its current work, such as an eviction or a test of the disk. An eviction
   // ends early if DiskStatus::set_closing() was called.
   void stop() { task_.stop(); }
-  // Wakes the background thread, which evicts buckets, tests the disk and requests a compaction of the log of deletes,
-  // each only if needed. If the thread cannot be started, nothing is evicted, so writers find no space on a full disk
-  // until a later call starts the thread.
+  // Wakes the background thread, and starts it if necessary. As far as needed, the thread evicts buckets, tests the
+  // disk, and requests a compaction of the log of deletes. A failure to start the thread is ignored. Nothing is then
+  // evicted, so writes to a full disk fail until a later call succeeds in starting it.
   void wake() { (void)task_.wake(); }
   // Call this when recovery has finished. It starts an eviction if the recovered buckets exceed the space limits, which
   // may be lower than in the previous run.

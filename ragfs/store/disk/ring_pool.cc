@@ -64,9 +64,9 @@ RingPool::Outcome RingPool::read(int fd, char* buffer, unsigned bytes, uint64_t 
   ring->pending = std::move(pending);
   io_uring_cqe* completion = nullptr;
   bool submitted = false;
-  // A signal can interrupt the call before or after the kernel has accepted the request; `submitted` tells which. After
-  // the submission, the kernel may write to `buffer`, so the ring must be kept until the read completes. A single wait
-  // is limited to one hour.
+  // Submit the read and wait for it, and repeat the call if a signal interrupts it. `submitted` says whether the kernel
+  // has already accepted the read, in which case the repeated call only waits. The kernel may then write to `buffer`
+  // even after a timeout, so the ring and its buffer are kept in `abandoned_`. A single wait lasts at most one hour.
   while (true) {
     const int64_t left_ns = std::min<int64_t>(deadline.remaining_ns(), int64_t{3'600} * 1'000'000'000);
     __kernel_timespec wait{left_ns / 1'000'000'000, left_ns % 1'000'000'000};

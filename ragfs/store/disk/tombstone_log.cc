@@ -74,9 +74,9 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   pending_.push_back(tombstone);
   const uint64_t sequence = ++appended_;
   changed_.notify_all();
-  // Wait until this tombstone (the log entry for the delete) is written. Do not wait if an earlier append() has timed
-  // out and its tombstone is still unwritten (written_ < overdue_), because the disk is then known to be slow. If this
-  // wait times out, it sets overdue_, which ends this loop and the waits of all other appends.
+  // Wait until this tombstone (the log entry for the delete) is written, unless the disk is known to be slow. That is
+  // known while the tombstone of an append() that has timed out is still unwritten (written_ < overdue_). If this call
+  // times out, it therefore sets overdue_, which ends its own loop and those of all other waiting calls.
   while (written_ < sequence && written_ >= overdue_ && !abandoned_) {
     if (changed_.wait_until(mutex_, deadline) || written_ >= sequence) continue;
     overdue_ = sequence;
