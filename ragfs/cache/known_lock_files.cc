@@ -13,7 +13,8 @@
 namespace ragfs {
 namespace {
 
-// If a poll of the log takes longer than this, it is faster to read the lock files from the object store.
+// Lock files are answered from memory only after a poll of the log. This is the timeout of that poll. Waiting longer
+// would be slower than reading the lock files from the object store.
 constexpr int64_t kLockSearchPollTimeoutMs = 200;
 // The timeout for appending a lock file's change to the invalidation log in announce(). It is short because announce()
 // delays a lock's renewal or its transfer to another process, and those must succeed even while the log does not work.
@@ -131,9 +132,9 @@ FlaggedResult<bool> KnownLockFiles::compare_and_remove(const Context& ctx, PathV
   return mount_.backend().compare_and_remove(ctx, file, token);
 }
 
-// The log is checked with shows_no_change(). check_own() would always report a change, because our own removal has an
-// open intent for the file. Appending that intent has also brought our view of the log up to date, so no poll is
-// needed.
+// The file is tested with shows_no_change(), which ignores open intents. The usual test, check_own(), would always
+// fail, because our own removal of the file has an open intent. The log need not be polled first, because appending
+// that intent has brought our view up to date.
 bool KnownLockFiles::has_kept_token(PathView file, std::string_view token) const {
   if (!covers(file)) return false;
   const Entry entry = find(file);

@@ -18,9 +18,9 @@ std::string_view identity_of(const MountCacheConfig& config, const FileSystem& b
 
 int64_t limit_ns(int64_t ms) { return ms > 0 ? ms * kNsPerMs : INT64_MAX; }
 
-// Returns the age at which an entry needs a revalidation. With scans, that age is 2 % below `revalidate_ms`, so that
-// the read that finds an outside change can finish within `revalidate_ms`. The lower age normally costs no requests,
-// because scans are scheduled to confirm the entries earlier than that.
+// Returns the age at which an entry needs a revalidation. An outside change should be noticed within `revalidate_ms`,
+// including the time that the revalidation itself takes. On a mount with scans, the age is therefore 2 % lower. That
+// normally costs no requests, because the scans revalidate the entries before they reach this age.
 int64_t due_age_ns(const MountCacheConfig& config) {
   const int64_t age_ns = config.revalidate_ms * kNsPerMs;
   return Scanner::max_requests(config) > 0 ? age_ns - age_ns / 50 : age_ns;

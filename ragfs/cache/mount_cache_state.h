@@ -32,7 +32,8 @@ class ObjectLockSupport;
 
 struct MountCacheConfig {
   std::string mount_path = "/";  // the path prefixes of `policy` are made relative to this path
-  // The backend identity to use after the root of a local directory was replaced. Empty = the backend's own identity.
+  // If not empty, this replaces the backend's own identity. For example, if another directory has been moved to the
+  // root path of a local mount, this is the identity of the new directory.
   std::string identity;
   bool enabled = true;
   bool cacheable = true;  // false keeps the cache off, even after set_enabled()
@@ -109,9 +110,10 @@ class MountCacheState {
     return ages_.relies_on_log(path, listed_at_ns);
   }
   // Before a write, an object store backend checks that the path is not a directory and that no ancestor is a file.
-  // Returns true if any entry that may answer a read may also answer these checks, in place of a request (WriteHints).
+  // Returns true if cached entries may replace the requests of both checks (WriteHints), even entries whose age
+  // requires a background revalidation.
   bool answers_write_checks() const { return ages_.is_exclusive(); }
-  // The worst Validity that an entry may have if it is to replace a check that the backend makes before a write.
+  // A cached entry may replace one of the backend's checks before a write only if its Validity is at least this good.
   Validity worst_validity_for_writes() const {
     return answers_write_checks() ? Validity::revalidate_after_serving : Validity::valid;
   }

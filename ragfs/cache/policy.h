@@ -71,8 +71,8 @@ class MountPolicy {
 
   // True if `path` may not be cached as an object of this kind. The kind `file` stands for the content, the stat result
   // and the absence of the path. The other kinds mean that the caller uses the path as a directory. The kind matters
-  // only for the names of control files: a file named "messages" bypasses the cache, but a directory of that name does
-  // not.
+  // only for names that are reserved for control files, such as those of a message queue: a file named "messages" is
+  // never cached, but a directory of that name may be.
   bool bypasses(PathView path, ObjectKind kind) const {
     return always_bypasses(path.name(), kind) || is_excluded(path);
   }

@@ -12,11 +12,11 @@ struct BlockConfig {
   // Blocks are small, because a random read transfers a whole block, and because a remote provider must deliver a block
   // within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
-  // One timeout covers a whole batch of blocks from a provider, so the size of a batch depends on the timeout: one
-  // block for each kTimeoutPerBlockMs. This value allows for other workers that use the network at the same time.
+  // The time that is allowed for getting one block from the provider, while other threads use the network too. The
+  // provider's timeout applies to a whole request, so a request asks for at most timeout / kTimeoutPerBlockMs blocks.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
-  // One request to the provider never asks for more blocks than this, so that a long timeout leaves spare time for a
-  // busy machine.
+  // One request to the provider never asks for more blocks than this, however long its timeout is. Raising the timeout
+  // then gives the request more time, as a busy machine needs, instead of making the request larger.
   static constexpr int64_t kMaxBlocksPerGet = 4;
 
   uint64_t block_bytes = 0;  // a power of two; 0 = the mount uses no blocks

@@ -56,8 +56,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
 
   const uint64_t stream_begin = track(file.key_hash(), rest);
   const uint64_t streamed_bytes = rest.begin - stream_begin;
-  // Do not read ahead if the next read would discard the data anyway, as it does while a mutation of the file is
-  // running. accepts_data_of(file) is false in that case.
+  // Do not read ahead while a mutation of the file is running, because the next read would discard the data.
+  // `file.accepts_data_of(file)` detects that case: it is false if even the data that is read now would be invalid.
   const bool reads_ahead = streamed_bytes > config.block_bytes / 4 && file.accepts_data_of(file) &&
                            mount_.policy().cache_policy(target.path, CacheOp::read, ctx).may_prefetch;
   const auto segment_end = [&](uint64_t offset) { return Extent{0, offset}.aligned(config.segment_bytes()).end; };

@@ -17,9 +17,10 @@ namespace ragfs {
 struct BlockRead {
   FileContent content;
   bool waited = false;  // some blocks came from the backend
-  // True if the caller should check that the backend still has this version. That is the case if the bytes that the
-  // caller may read next (ReadRange::following_bytes) are not known to be cached, and no backend request of this read
-  // has confirmed the version.
+  // True if the caller should check that the backend still has this version of the file. Otherwise a caller that reads
+  // the file in parts could get the first part from the cache, and then find that the rest no longer exists. The flag
+  // is set if the bytes that the caller may read next (ReadRange::following_bytes) are not known to be cached, and no
+  // backend request of this read has confirmed the version.
   bool needs_version_check = false;
 };
 

@@ -45,12 +45,12 @@ Validity FileBlocks::check(Stamp stamp) const {
 bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
   const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)));
   if (validity == Validity::valid) return true;
-  // A block that needs revalidation is accepted without a request, and no background check is queued for it. Its
-  // version equals that of the file's own entry, and that entry is revalidated instead.
+  // Accept a block that needs a revalidation without sending or queueing a request for it. The block has the same
+  // version as the entry that holds the file's attributes, so it is enough that readers revalidate that entry.
   if (validity != Validity::revalidate_after_serving && !needs_revalidation(validity)) return false;
-  // The file may have been cached so soon after a change that a further change kept its version (is_racy()). In that
-  // case, accept the block only if the backend never reuses versions. A version that is a hash of the content cannot be
-  // verified here, because one block is not the whole content.
+  // If the file was cached right after a change, a second change may have left its version the same (is_racy()). Accept
+  // such a block only if the backend never reuses a version. The call passes no data, so it returns false for a version
+  // that is a hash of the content: one block is not enough to compute that hash.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }
 

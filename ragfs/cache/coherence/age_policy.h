@@ -39,10 +39,12 @@ class AgePolicy {
   // True if the invalidation log is expected to show every change of `path` since `time_ns`. An entry of that time may
   // then be served before it is revalidated.
   bool relies_on_log(PathView path, int64_t time_ns) const;
-  // True if a write with an unknown outcome may have changed `path` since `time_ns`.
+  // True if a RAGFS write with an unknown outcome, such as one that timed out, may have changed `path` since `time_ns`.
+  // The backend can apply such a write after its commit, so the log may not show the change.
   bool may_have_late_write(PathView path, int64_t time_ns, LateEffect effect = LateEffect::any) const;
 
-  // True if only processes that use the log are expected to write the backend. False during an upgrade period.
+  // True if the mount is configured as exclusive, and no RAGFS process is expected to write the backend without
+  // appending to the log. It is false during an upgrade period, and while such a process is known to exist.
   bool is_meant_exclusive() const;
   // True if the mount currently expects no outside changes. Unlike is_meant_exclusive(), it is false while repeated
   // outside changes suggest that another program keeps writing the backend (is_suspended()).
@@ -52,10 +54,11 @@ class AgePolicy {
   bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
 
  private:
-  // While an exclusive mount keeps finding outside changes (is_suspended()), serving an entry that is older than half
-  // of `revalidate_ns` also queues a background revalidation. The reason is that each reported outside change makes all
-  // processes revalidate their entries at the same time. Without the early revalidation, these entries would all reach
-  // the age `revalidate_ns` together, and no process would find the next change before then.
+  // True if serving the entry should also queue a background revalidation, although the entry is younger than
+  // `revalidate_ns`. That applies from half that age, while an exclusive mount keeps finding outside changes
+  // (is_suspended()). Each reported outside change makes all processes revalidate their entries at the same time.
+  // Without this rule, no process would ask the backend again, and so find the next change, for a whole
+  // `revalidate_ns`.
   bool needs_early_check(int64_t time_ns) const {
     return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
   }

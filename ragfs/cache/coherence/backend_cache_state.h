@@ -94,10 +94,11 @@ class CachePath {
     if (!renewal_) renewal_ = renew_leases(deadline);
     return renewal_->is_current;
   }
-  // True if make_current() had to wait for a read of the epoch record, the record in the backend that names the log.
+  // True if make_current() had to wait for a backend request. That request reads the epoch record, which is stored in
+  // the backend and says which invalidation log all processes must use.
   bool waited_for_lease() const { return renewal_ && renewal_->waited; }
-  // Copies from `other` whether its make_current() has brought the view of the log up to date, so that this path does
-  // not renew the leases again. `other` must belong to the same file system call and backend identity.
+  // Copies the result of an earlier `other.make_current()`, so that make_current() of this object returns that result
+  // instead of renewing the leases again. `other` must belong to the same file system call and backend identity.
   void make_current_like(const CachePath& other) const { renewal_ = other.renewal_; }
   const LogView& view() const { return backend->coordinator->view(); }
 

@@ -2,8 +2,8 @@
 //
 // An identity is "attached" while a pointer from attach() or attached() exists, normally because it is mounted. It has
 // a Coordinator only during that time, so that an unmounted backend holds no locks and no thread. Afterwards the
-// identity stays registered, in order to keep its hot keys (the most frequently read paths). The exception is an unused
-// process-local identity, which is dropped when a new identity is registered.
+// identity stays registered, in order to keep its list of the most frequently read paths. The exception is a backend
+// whose data is lost at the unmount, such as memfs. Once unused, it is dropped when a new identity is registered.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

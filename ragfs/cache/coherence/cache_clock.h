@@ -44,7 +44,8 @@ class CacheClock {
   int64_t expiry_ns(int64_t filled_at_ns) const { return ttl_ms_ == 0 ? 0 : filled_at_ns + ttl_ms_ * kNsPerMs; }
 
  private:
-  // A fill time up to this far in the future is accepted, and gives a negative age.
+  // age_ns() tolerates a fill time up to this far in the future, as after a small correction of the wall clock. It then
+  // returns a negative age instead of kUnknownAge.
   static constexpr int64_t kClockStepSlackNs = 1'000'000'000;
   // The assumed maximum lag of the coarse clock. This is generous, because the real lag is one kernel tick.
   static constexpr int64_t kCoarseLagNs = 100'000'000;

@@ -55,10 +55,9 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
   return validity != Validity::valid && !at.confirmations->empty();
 }
 
-// Tells the scanner about an entry that needs a revalidation, if the neighboring entries probably need one too. That is
-// the case if the cause is the entry's age, its epoch, or a stamp below the view's floor. Causes that concern only this
-// path are not reported: a mark for the path, the view's eviction of the path's last change, or a shorter age limit for
-// the path.
+// Tells the scanner about an entry that needs a revalidation, if other entries probably need one for the same reason,
+// so that a scan is worthwhile. Those reasons are the entry's age, its epoch, and a stamp below the floor. Reasons that
+// concern only this path, such as a mark for the path in the log, are not reported.
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
@@ -110,9 +109,9 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
     entry.info = renewed;
     return confirmed;
   }
-  // If the entry is of another epoch, its stamp cannot be compared with the log, so the entry is only `unconfirmed`.
-  // The stamp at which the backend last confirmed the entry's version can be compared, and may show that the object has
-  // changed. Return that result then.
+  // The entry cannot be served, but its confirmation may still show that revalidating it would be useless. For example,
+  // an entry of another epoch is only `unconfirmed`, because its stamp cannot be compared with the log. If the log
+  // shows a change after the stamp of the confirmation, return `changed` instead.
   return validity == Validity::unconfirmed && !needs_revalidation(confirmed) ? confirmed : validity;
 }
 

@@ -49,8 +49,8 @@ class CacheTiers {
   }
 
   // Stores an entry in the near cache (this process's copies of a remote provider's entries), if there is one. Does
-  // nothing if the stamp is empty, which means that the fill had no usable log. Such an entry is revalidated on every
-  // read, and without a usable log CacheReader skips the near cache.
+  // nothing if `stamp` is empty, which means that the fill had no usable log. The copy would be of no use, because
+  // CacheReader skips the near cache while there is no usable log.
   void put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes the entry of a file from the provider and from the near cache in this process's memory. Returns false if

@@ -50,8 +50,10 @@ class Confirmations {
 
   bool empty() const { return table_count_.load(std::memory_order_relaxed) == 0 && bulk_.empty(); }
 
-  // The result of add(). `no_space`: nothing was recorded. `used`: the new record has replaced an older one of the same
-  // object, which an earlier find() had returned. `unused`: any other success.
+  // The result of add().
+  // - `no_space`: nothing was recorded.
+  // - `used`: the version was recorded, and find() had returned the object's previous record at least once.
+  // - `unused`: the version was recorded, and the object had no previous record that find() had returned.
   enum class Added : uint8_t { no_space, unused, used };
   // Records that the backend read that began at `start` has found a version of the object. This replaces the object's
   // previous record. `version_hash` is hash64() of the version.
@@ -65,9 +67,9 @@ class Confirmations {
   // Returns the start of the backend read that most recently confirmed this version, if that confirmation has not
   // expired and is of the current epoch. The caller must validate its stamp against the log, as for an entry.
   std::optional<ReadStart> find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const;
-  // Like find(), for the version of `entry`. If the file was cached so soon after a change that its version is no proof
-  // (is_racy()), the backend must also prove that the content belongs to that version, which may hash the content. The
-  // proof is remembered, which briefly takes a lock.
+  // Like find(), for the version of `entry`. If the file was cached right after a change, an equal version does not
+  // prove equal content (is_racy()). This method then also requires FileSystem::proves_content(), which may hash the
+  // cached content. A success of that test is stored for later calls, which briefly takes a lock.
   std::optional<ReadStart> find_for(const CachePath& at, const DecodedEnvelope& entry);
 
  private:

@@ -90,8 +90,8 @@ class Mutation {
   std::optional<PathLockTable::Held> lock_;
   std::optional<Coordinator::Intent> intent_;  // between begin() and commit()
   std::unique_ptr<IntentLock> intent_lock_;
-  // The earliest time at which the mutation may report success. It is in the future only if an unanswered request could
-  // still undo a later mutation.
+  // The earliest time at which the mutation may report success. It is in the future only while a request of this
+  // mutation that got no reply could still reach the backend, and undo a later mutation there.
   Deadline settled_ = Deadline::at_ns(0);
   std::vector<ObjectId> discovered_;
   Result<Coordinator::Committed> committed_;

@@ -77,8 +77,8 @@ bool MutationPlan::is_lock_file(PathView path) const {
 size_t MutationPlan::kept_listing_levels() const {
   if (!traits_.has_prefix_directories()) return 0;
   const PathView top = common_ancestor();
-  // `top` is the deepest path that contains all changes. If the mutation may remove it, do not keep its parent's cached
-  // listing, which would still hold the removed name.
+  // `top` is the deepest path that contains all changes. The listings above it are normally kept. If the mutation may
+  // remove `top` itself, do not keep the listing of its parent, which would still show the removed name.
   const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
   if (may_remove_top && !top.is_root() && !is_lock_file(top)) return top.depth() - 1;
   return top.depth();
@@ -89,9 +89,9 @@ std::vector<ObjectId> MutationPlan::chain() const {
   std::vector<ObjectId> ids;
   PathView dir = common_ancestor();
   if (!dir.is_root() && affects(dir, ObjectKind::file)) {
-    // The mutation changes `dir` itself, so continue with the listing of its parent. A ChainMarker in `ids` tells
-    // readers how the listings after the marker may change. If `dir` is an ordinary file, no marker precedes the
-    // parent's listing, which means that this listing may have changed in any way.
+    // The mutation changes the path `dir` itself, and therefore the listing of its parent. A ChainMarker in front of
+    // that listing's ID tells readers that only the child `dir` is concerned. There is such a marker if `dir` is a lock
+    // file or may be a directory. An ordinary file gets none, so readers assume that the whole listing has changed.
     if (is_lock_file(dir)) {
       ids = {std::to_underlying(ChainMarker::child_is_unlisted)};
     } else if (affects(dir, ObjectKind::listing)) {
@@ -138,7 +138,8 @@ std::vector<ObjectId> MutationPlan::unordered_log_objects() const {
 }
 
 // The result includes the subtrees in order to detect a concurrent write of the same file through a symlink. Such a
-// write does not name the file in the log, but commits the subtree that contains the file's real location.
+// write names the file in the log only by its path through the symlink. Its commit, however, also names a subtree that
+// contains the file's real path.
 std::vector<ObjectId> MutationPlan::covering_objects() const {
   std::vector<ObjectId> ids;
   for (const AffectedObject& object : objects_) {

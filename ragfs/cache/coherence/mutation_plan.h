@@ -28,18 +28,20 @@ class MutationPlan {
   MutationPlan(BackendCacheState& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
-  // To "affect" an entry is to have the mutation invalidate it. The next three methods also affect the listing of the
-  // parent of `path`. If the backend has POSIX directories, they affect the grandparent's listing too, because it shows
-  // the parent's times. If the backend's directories are implicit or unspecified, they call affect_ancestors().
+  // The next three methods make the mutation invalidate ("affect") entries of `path`, and the listing of its parent.
+  // Depending on the backend, they also invalidate listings further up:
+  // - With POSIX directories, that of the grandparent, because it shows the parent's times.
+  // - If directories appear and disappear with their files, or the backend does not specify that, those of all
+  //   ancestors.
   void affect_file(PathView path);     // invalidates the file entry of `path`, which is or becomes a file
   void affect_path(PathView path);     // invalidates the file entry and the listing of `path`, which may be a directory
   void affect_subtree(PathView path);  // invalidates all entries at and below `path`
   // Makes the mutation invalidate the listings of all ancestors of `path`. Ancestors may be created by the operation,
   // or disappear with their last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
-  // Declares that the cache probably holds entries in the affected subtree at `path`, so that InvalidationWorker
-  // deletes them later. The commit invalidates these entries even without this call, so the caller may base the call on
-  // a lookup in the backend.
+  // Asks for the cached entries in the affected subtree at `path` to be deleted later, by InvalidationWorker. This only
+  // frees their space, because the commit invalidates them in any case. The caller may therefore decide on this call
+  // from a stat in the backend, although the result of that stat can become outdated.
   void expect_entries_below(PathView path) { directories_.push_back(path); }
   // Declares that the operation removes nothing, so that all directories above its paths remain.
   void declare_no_removal() { effect_on_ancestors_ = ChainMarker::child_may_appear; }

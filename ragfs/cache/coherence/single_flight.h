@@ -172,8 +172,8 @@ class InflightTable {
   }
 
   // Waits until the running flight (shared backend read) of `key` has a result, or until `deadline`. Returns that
-  // flight, or nullptr if there is none. Any other flight that enter() finds afterwards has begun after the start of
-  // this call.
+  // flight, or nullptr if there is none. A caller that passes the result to enter() as `excluded` can join only a
+  // flight that began after the start of this call.
   std::shared_ptr<Flight<T>> await_present_flight(const FlightKey& key, Deadline deadline) {
     std::shared_ptr<Flight<T>> flight;
     {

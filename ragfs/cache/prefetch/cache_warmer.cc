@@ -131,10 +131,9 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
   std::optional<Deadline> step_end;
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
     if (!is_new(item.path)) return true;
-    // A subtree is warmed in several calls (steps), and each step must first walk to `after`, where the previous step
-    // ended. That is slow in a directory that is too large for the cache, so the step's time limit starts only here, at
-    // the first new path. The limit is at least as long as that walk took, so that at least half of the time goes to
-    // new paths.
+    // Start the time limit of this call only now, at the first path that no earlier call has handled. The walk up to
+    // here, past `after`, can be slow in a directory that is too large for the cache. Allow at least as much time as
+    // that walk took, so that at least half of the call is spent on new paths.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
     files.add(item.path, *item.info);
     if (item.info->is_dir() || !step_end->expired()) return true;

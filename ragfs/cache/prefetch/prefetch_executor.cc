@@ -55,7 +55,8 @@ void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, s
   MutexLock lock(mutex_);
   const bool accepted =
       !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
-  // If `task` is rejected, its destructor runs without the mutex, because a parameter outlives the local `lock`.
+  // Returning here destroys `lock` before the parameter `task`, so the rejected task's destructor runs without the
+  // mutex.
   if (!accepted) return owner.add(CacheCounter::prefetch_dropped);
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
   if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();

@@ -113,8 +113,9 @@ void Prefetcher::on_miss(PathView path, bool may_trigger) {
   // If this file was prefetched, the miss shows that it was changed or evicted before its first read. Count that
   // prefetch as wasted.
   count_waste(path, ObjectKind::file);
-  // Count the miss of an `.abstract.md` file as a success of the heuristic that prefetches such files. A reader that
-  // waits for a running prefetch is reported as a miss, although the prediction was right.
+  // The heuristic that prefetches `.abstract.md` files predicts that they will be read, so count this read as a success
+  // of the heuristic. Counting only hits would be too strict: a read that has to wait for a running prefetch of its
+  // file is a miss too.
   if (may_trigger && path.name() == kAbstract) yield_.record_use(static_cast<size_t>(Reason::abstract));
   if (may_trigger && predicts_siblings_) detect_siblings(path, /*was_prefetched=*/false);
   if (!may_trigger || !predicts_all_ || throttled()) return;

@@ -165,9 +165,9 @@ class Prefetcher {
   // otherwise their `.overview.md` files and listings.
   std::vector<Item> items_below(const Listed& listed, bool urgent);
   void read_hot(const Path& scope);
-  // Prefetches the files that follow `name` in the listing of `directory`. `before` is the file that was read
-  // previously. Nothing is prefetched unless `before` directly precedes `name`. An empty `before` skips this test, for
-  // a sequence that has already been detected.
+  // Prefetches the files that follow `name` in the listing of `directory`, if the files are being read in that order.
+  // That is assumed if `before`, the file that was read previously, directly precedes `name` in the listing. A caller
+  // that has already detected the order passes an empty `before`.
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
   // Prefetches the neighbors of `path` in its parent's listing: the nearest files if `kind` is `file`, and otherwise
   // the listings of the nearest directories.

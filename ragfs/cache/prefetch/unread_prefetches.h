@@ -26,8 +26,8 @@ class UnreadPrefetches {
 
   UnreadPrefetches();
 
-  // Records that the entry `id` has been prefetched. Returns the number of older unread prefetches that are removed for
-  // it, including an earlier one with the same `id`.
+  // Records that the entry `id` has been prefetched. This can remove older records: one with the same `id`, or one
+  // whose slot is needed. Returns the number of removed records, each of which is a wasted prefetch.
   size_t add(uint64_t id, Note note, int64_t now_ms) noexcept;
   // Removes the prefetched entry `id` from the set, and returns the Note that add() has stored with it. Returns nullopt
   // if the set does not have that ID.

@@ -61,7 +61,8 @@ CachedStat AncestorListings::judge(PathView path, PathView child, std::optional<
   if (entry && entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
   if (entry && child == path) return CachedStat(std::in_place, *std::move(entry));
   if (entry && entry->is_dir()) return std::nullopt;
-  // `child` is missing or is a file. A path below a file is not_found too.
+  // `child`, which is `path` or one of its ancestors, is missing, or is a file above `path`. In both cases `path` is
+  // absent, provided that the backend's listings would show such a path.
   if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
   return cached_not_found(path);
 }
@@ -96,7 +97,8 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
     if (says_directory(answer)) {
       directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
-    // If the parent's listing is cached but cannot answer, no other listing can, so no directory needs to be listed.
+    // The second value is the directory to list in the backend if there is no answer: normally the parent. If this
+    // listing is already the parent's, listing it again would not help, so return `path`, which means "list nothing".
     return {std::move(answer), child == path ? path : path.parent()};
   }
   return {std::nullopt, path.parent()};
@@ -117,8 +119,9 @@ CachedStat AncestorListings::find(const Context& ctx, const CachePath& target) {
   const bool was_absent = hints_.get(target.absence_id()) >= kAbsent;
   const auto find_listing = [&](PathView dir) {
     const CachePath ancestor = mount_.cache_path(dir);
-    // Each lookup may be a round trip to the provider. The parent usually exists, so higher ancestors are looked up
-    // only in memory, unless the path was absent before.
+    // Ask the provider only for the parent's listing, because each lookup may be a round trip, and the parent usually
+    // exists. If an earlier call found the path absent, the parent may be missing too, so ask for higher ancestors
+    // also.
     if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor, ObjectKind::listing);
     ancestor.make_current_like(target);
     return reader_.lookup(ancestor, ObjectKind::listing, ctx.deadline).hit;
@@ -144,8 +147,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     return std::nullopt;
   }
   if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
-  // Start listing above the ancestors that were missing last time. Their kAbsentAncestor hints are cleared here, and
-  // fetch_upward() sets the hint again for an ancestor that is still missing.
+  // Do not list ancestors that an earlier search found missing (kAbsentAncestor), but start above them. Clear their
+  // flags, because they may exist by now. fetch_upward() sets the flag again if it finds such an ancestor missing.
   PathView dir = found.to_fetch;
   PathView above = dir;
   for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above, ObjectKind::listing);
@@ -160,8 +163,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     // Do not trust the listing if the path was mutated while its parent was being listed. MinIO lists the name of a
     // file as a directory while it creates or deletes that file.
     if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
-    // Call find() only because it adds the directory to KnownDirectories. Adding needs a stamp, which the cached copy
-    // of the listing has, but the result of fetch_upward() does not.
+    // Add the directory to KnownDirectories. That needs the listing's stamp, which fetch_upward() does not return, so
+    // call find(): it reads the listing that was just cached, and adds the directory as a side effect.
     if (directories_.is_enabled()) (void)find(ctx, target);
   }
   return remember(target, std::move(answer));
@@ -184,8 +187,8 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
     return listed ? listed : answer;
   }
-  // No ancestor within kMaxAncestors levels exists and is cacheable. Repeating the search would not help, so do not
-  // list the parent during its next kMissesIfUncacheable misses.
+  // The loop has found no ancestor within kMaxAncestors levels that exists and may be cached. Another search would end
+  // the same way, so let kMissesIfUncacheable misses pass in the parent directory before it is listed again.
   hints_.set(~history_key(path.parent()), kMissesIfUncacheable);
   return answer;
 }

@@ -71,11 +71,11 @@ class AncestorListings {
   void stop() { background_.stop(); }
 
  private:
-  // The outcome of the last calls for a path. The code compares these values by their order.
-  // - kMissed: a stat of this local path has missed once, so the next miss lists an ancestor in the backend.
+  // What the last calls have found out about a path. The code compares these values by their order.
+  // - kMissed: a stat of the path has missed once. In a local directory, only a second miss lists an ancestor.
   // - kAbsent: the path did not exist.
-  // - kAbsentAncestor: the path did not exist when a path below it was searched. The next fetch for a path below it
-  //   therefore starts at its parent.
+  // - kAbsentAncestor: the path, say /a/b, was found missing during the search for a path below it, such as /a/b/c. The
+  //   next such search therefore lists /a at once, without first trying /a/b.
   enum History : uint32_t { kNothing, kMissed, kAbsent, kAbsentAncestor };
   struct Search {
     CachedStat answer;
@@ -103,9 +103,9 @@ class AncestorListings {
   // enough to answer for `path`.
   std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats,
                                        size_t max_entries = SIZE_MAX);
-  // Used while `dir` may not be listed again, because too few misses have occurred in it or because it is too large to
-  // wait for. Tries to verify and reuse its invalidated listing instead, with recheck(). If that fails, later calls
-  // return nullopt at once, until the directory has been listed again.
+  // Called if the caller must not list `dir` now: either too few misses have occurred since it was last listed, or it
+  // is so large that it is listed only in the background. Returns the invalidated listing of `dir` if recheck() shows
+  // that it is still correct. After one failure, it returns nullopt at once until `dir` has been listed again.
   std::optional<SharedListing> recheck_between_fetches(const Context& ctx, const CachePath& dir, PathView path);
   void fetch_in_background(PathView dir, uint32_t limit);
   // Lists at most `limit` entries of `dir` in the backend. Also records how many misses must occur in the directory

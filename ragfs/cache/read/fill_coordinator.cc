@@ -38,9 +38,9 @@ bool may_have_transient_directory(MountCacheState& mount, const std::vector<File
   return mount.backend().traits().has_prefix_directories() && std::ranges::any_of(entries, &FileInfo::is_dir);
 }
 
-// Polls the log even if this process holds a read lease. MinIO briefly lists a file as a directory while it creates or
-// deletes that file, and the view may not yet show the intent of that mutation. That intent is needed to correct the
-// listing and to keep it out of the cache.
+// Brings the view of the log up to date even if a lease would allow skipping the poll, so that the view also shows the
+// mutations that are still running. MinIO briefly lists a file as a directory while it creates or deletes that file.
+// Only the intent of that mutation tells us to correct such a listing, and to keep it out of the cache.
 void learn_running_mutations(const Context& ctx, MountCacheState& mount) {
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
 }
@@ -152,9 +152,10 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
                                                         uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.start = start.stamp, .fill = start};
-  // Look for logged changes of the path both as a file and as a listing, because a reader that joins another reader's
-  // backend read also receives its error. For example, the implicit creation of a directory is logged only as a change
-  // of its listing, but it changes the result of reading that path as a file from not_found to is_a_directory.
+  // True if this reader may join a backend read that began at `stamp`. The path must be unchanged since then both as a
+  // file and as a listing, because the reader would also share that read's error. For example, a write of /a/b may
+  // create the directory /a, which the log shows only as a change of the listing of /a. Reading /a as a file then fails
+  // with is_a_directory instead of not_found.
   const auto is_valid = [&](Stamp stamp) {
     if (!has_stamp(start)) {
       return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
@@ -183,7 +184,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       ticket.fill.reset();  // only the reader that calls the backend stores the result
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       ticket.aliased = entry.flight->aliased();
-      // `wants_all` is false only if the caller lists a directory with a limit on the number of entries.
+      // A caller that wants the whole object must not share the error too_large of a reader with a size limit. For a
+      // listing, `range_hash` identifies the limit on the number of entries, and 0 means no limit.
       const bool wants_all = kind == ObjectKind::file || range_hash == 0;
       if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
       ticket.result.reset();  // the shared result is unusable, so read the backend below
@@ -364,7 +366,8 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
     return false;
   }
   counters_.add(CacheCounter::revalidated);
-  // Without a stamp, do not store the entry again, because the next read would have to revalidate the new copy too.
+  // If the revalidation ran without a usable log, it has no stamp. Do not store the entry again then, because the next
+  // read would have to revalidate the new copy too.
   if (!has_stamp(fill)) return true;
   // If the provider is this process's cache disk, only record the confirmed version and the new stamp in memory,
   // because a put would write the whole file to the disk again. Other providers get a put. In a shared provider, the

@@ -29,8 +29,9 @@ std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path
       directory.confirmations->find(directory, ObjectKind::subtree, Confirmations::kIsDirectory);
   if (!scan) return std::nullopt;
   Entry entry{kDefaultDirMode, 0, 0, scan->stamp, scan->time_ns, Path(path), scan->stamp};
-  // The "known path" is an existing path at or below the directory, which proves that the directory exists. Keep the
-  // previous one only if it was recorded after the scan began, because another program may have removed an older one.
+  // Each entry names an existing path at or below its directory (`known_path`), as proof that the directory exists.
+  // Take that path from the old entry only if it was recorded after the scan began. Otherwise another program may have
+  // removed the path before the scan.
   if (old != nullptr && old->known_path_stamp.epoch == scan->stamp.epoch &&
       old->known_path_stamp.position > scan->stamp.position) {
     entry.known_path = old->known_path;
@@ -105,8 +106,9 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
     if (found == shard.entries.end()) continue;
     found->second.known_path = Path(path);
     found->second.known_path_stamp = commit;
-    // A mark in the log, such as the mark of a newly acquired lock set, would force a revalidation of the parent's
-    // entry. The successful write shows that the parent is still a directory, so give the entry the write's stamp.
+    // The entry of the parent directory may be `unconfirmed`, for example because a caller has just acquired a lock
+    // set, which forces a revalidation of the locked paths. The successful write shows that the parent is still a
+    // directory, so it serves as that revalidation: give the entry the write's stamp.
     if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
         mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Validity::unconfirmed) {
       found->second.stamp = commit;
@@ -115,11 +117,12 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
   const PathView parent = path.parent();
   if (parent.is_root() || !mount_.serves(parent, ObjectKind::listing) || !mount_.cache_path(parent).is_current())
     return;
-  // Writing a lock file proves nothing about its parent, because the backend does not check the parent of a lock file.
+  // Before most writes, the backend checks that no ancestor is a file. It skips that check for a lock file, so such a
+  // write does not prove that the parent is a directory.
   if (is_lock_file_name(path.name())) return;
-  // If the table already knows the parent well enough to let the backend skip its check of the parent before a write,
-  // keep that entry and its age. The backend may have skipped the check for this write too, so the write is no new
-  // evidence.
+  // The write normally proves that the parent is a directory, because the backend checks that first. But if the table
+  // already has a usable entry for the parent, that entry may have let the backend skip the check. The write is then no
+  // new evidence, so keep the entry and do not reset its age.
   if (expectation_of(parent) <= mount_.worst_validity_for_writes()) return;
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);

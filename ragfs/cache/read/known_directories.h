@@ -49,15 +49,15 @@ class KnownDirectories {
   // Returns the validity of the entry that find() would use, or `revalidate_before_serving` if there is no such entry.
   Validity validity_of(PathView path);
   // Like validity_of(), but also accepts a directory that is known only because this process wrote a file into it. Use
-  // the result only as a hint for a write (CreationHints::has_parent), because the object store may also have a file
-  // with the directory's name.
+  // the result only to let a write skip the check of its parent (CreationHints::has_parent). It must not answer a stat,
+  // because the object store may also have a file with the directory's name.
   Validity expectation_of(PathView path);
 
   // Records that a backend read has found the directory `path`. The read started at `stamp` and at `time_ns`
   // (CacheClock::now_ns()).
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
-  // Call these two after a successful mutation. They record `path` as the proof that its ancestors still exist (their
-  // "known path"), and on_mkdir() also adds an entry for `path` itself. `commit` must come from
+  // Call these two after a successful write or mkdir of `path`. They record that `path` exists, which proves that the
+  // directories above it exist too. on_mkdir() also adds an entry for `path` itself. `commit` must come from
   // Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit, int64_t began_ns);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);

@@ -14,8 +14,8 @@ constexpr size_t kEntriesPerRecheckStat = 500;  // listing this many entries cos
 
 std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
   const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
-  // Collect the subtrees at and above `dir`. The listing cannot be reused if one of them has changed. This test also
-  // detects a mark that raises a process's floor, because such a mark counts as a change of the root's subtree.
+  // Collect the subtrees at and above `dir`. The listing cannot be reused if one of them has changed. That includes the
+  // case that a process has raised its floor with a mark in the log, because such a mark names the root's subtree.
   std::vector<ObjectId> enclosing;
   for (PathView at = dir.path;; at = at.parent()) {
     enclosing.push_back(dir.backend->object_id(at, ObjectKind::subtree));
@@ -85,8 +85,8 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
     info.epoch = confirmed->stamp.epoch;
     info.stamp = confirmed->stamp.position;
-    // Use the later time, because a background revalidation may have stored the same listing after its version was
-    // confirmed.
+    // Count the listing's age from the later of two times: when it was stored, and when it was confirmed. The first can
+    // be the later one, because a background revalidation may have read and stored the same listing again.
     info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
   }
   const Validity by_age = validate_entry(dir, info, Validity::valid);

@@ -1,6 +1,6 @@
 // ReadExecutor: runs the backend reads of one batch concurrently, and chooses how many run at once.
 //
-// Work that outlives its call belongs on the PrefetchExecutor.
+// The caller waits for all its reads. For reads that should continue in the background, use PrefetchExecutor.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -93,9 +93,9 @@ Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath&
 ReadPath::Found ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
   if (reader_.is_certain_miss(target, ObjectKind::file)) return Found();
   LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
-  // Skip the revalidation of a large file if the caller names the expected version, because the caller got that version
-  // from an earlier read. Otherwise a mount without a usable log, which revalidates every hit, would send one request
-  // for each further part of the file.
+  // A caller that reads a large file in parts passes the version of the first part as `expected_version`. It wants that
+  // version, so do not ask the backend whether the version is still current. Otherwise a mount without a usable log,
+  // which revalidates every hit, would send one request for each part.
   if (lookup.unconfirmed && !lookup.unconfirmed->has_content() && !range.expected_version.empty()) {
     lookup.hit.swap(lookup.unconfirmed);
   }
@@ -120,8 +120,8 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
     return load_range(ctx, target, range);
   };
   FileMeta meta = found.entry->meta();
-  // A process with other settings may have cached the file in blocks, although this mount would not. Read the backend
-  // then.
+  // Read the backend if this mount's settings do not allow blocks for the file. The entry, which holds only the file's
+  // attributes, may have been stored by a process with other settings.
   if (!FileBlocks::applies_to(mount_, meta)) return load();
 
   ReadRange wanted = range;
@@ -142,8 +142,8 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
   return std::unexpected(std::move(read.error()));
 }
 
-// True if the backend shows that the file no longer has `version`, or may no longer be read. Returns false if the
-// backend does not answer, because the cached part of the file may be all that the caller needs.
+// True if the backend shows that the file no longer has `version`, or denies access to the file. Returns false if the
+// backend does not answer, so that the read succeeds with the cached blocks, which may be all that the caller needs.
 bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std::string_view version) {
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kOptionalCheckTimeoutMs));
@@ -236,8 +236,8 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   const CachedStat listed = stat_from_listing(path, *listing);
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
-  // A revalidated file gets the listing's stamp. That stamp would be invalid at once if the log has a later change or
-  // mark for the file itself, so do not use the listing in that case.
+  // If the listing revalidates the file, the file's entry gets the listing's stamp. Do not use the listing if the log
+  // has a change or a mark for the file after that stamp, because the entry would still not be valid.
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return std::nullopt;
   mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
@@ -331,8 +331,8 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
-  // Do not answer "not found" from the cache if the path has the name of a control file, such as a queue's `enqueue`.
-  // The absence of a control file must always come from the backend, even if the caller expects a directory.
+  // Test the kind `file`, although the caller wants a listing, because "not found" also says that no file has this
+  // path. That must always come from the backend for names that are never cached as files, such as a queue's `enqueue`.
   const bool caches_absence = mount_.serves(target.path, ObjectKind::file);
   if (caches_absence && is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
@@ -398,8 +398,8 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   if (may_answer_stat(ctx, path)) {
     if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
   } else if (path.is_root()) {
-    // Call the backend directly, because ReplyChecker, which compares replies with the cache, may wait for the log. No
-    // cached entry can contradict a stat of the root.
+    // For the root, skip ReplyChecker, which compares the backend's replies with the cache. It may wait for the log,
+    // and would find nothing, because no cached entry can contradict a stat of the root.
     return mount_.backend().stat(ctx, path);
   }
   return replies_.stat(ctx, target);
@@ -427,8 +427,8 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
 bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   if (!ancestors_.lists_at_first_miss() || !may_describe(ctx, path, ObjectKind::listing)) return false;
   const CachePath target = mount_.cache_path(path);
-  // Search the listings before validity_of() is called, because a listing that shows the directory adds it to
-  // KnownDirectories.
+  // This call must precede directories_.validity_of() below. If find() sees the directory in a cached listing, it adds
+  // the directory to `directories_`.
   const CachedStat listed = ancestors_.find(ctx, target);
   if (listed && *listed && (*listed)->is_dir()) {
     if (!mount_.ages().is_meant_exclusive() || directories_.validity_of(path) == Validity::valid) return true;
@@ -437,8 +437,8 @@ bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
     if (!listing) return false;
     if (!listing->needs_revalidation_after_serving()) return true;
   }
-  // The entry needs a revalidation, so ask the backend. A stat is cheaper than letting the caller run its mutation,
-  // which would invalidate the listings above the path.
+  // The cache shows a directory, but that entry needs a revalidation, so ask the backend. Returning false instead would
+  // make the caller run a mutation to create the directory, which would invalidate the listings above it.
   const Result<FileInfo> info = replies_.stat(ctx, target);
   return info && info->is_dir();
 }

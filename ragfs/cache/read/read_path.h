@@ -84,8 +84,9 @@ class ReadPath {
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
-  // True if the listing of an ancestor proves that the path is absent. Counts that as a negative hit. If a listing had
-  // to be fetched, or if the caller has already `waited` for the backend, increments the counter `miss` instead.
+  // True if the listing of an ancestor proves that the path is absent. In that case, it increments the counter
+  // `negative_hit`. It increments the counter that is passed as `miss` instead if the call had to wait for the backend,
+  // either here or earlier (`waited`).
   bool is_unlisted(const Context& ctx, const CachePath& target, bool waited,
                    CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.

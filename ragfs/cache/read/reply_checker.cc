@@ -63,9 +63,9 @@ ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const
   // The comparison would cost too much relative to a local miss, and inotify reports the changes there anyway.
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
-  // Ask whether the path may be cached as a listing, not as a file. A path with the name of a control file, such as a
-  // queue's `enqueue`, is never cached as a file, but it may be cached as a directory, so its reply must be compared
-  // too.
+  // A reply need not be compared if nothing about its path can be cached. serves() tests that with the kind `listing`,
+  // because every path that may be cached as a file may also be cached as a listing. The reverse is not true: a file
+  // named `enqueue`, as in a message queue, is never cached, but a directory of that name may be.
   if (!is_worthwhile || !mount_.serves(target.path, ObjectKind::listing)) return {};
   return core_.fills().begin_fill(target, ctx.deadline);
 }
@@ -217,8 +217,8 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
-  // Delete the entry, because forcing its revalidation with a mark is not enough. If the backend has denied the read, a
-  // listing that still shows the file's version could revalidate the entry.
+  // Delete the entry instead of only forcing its revalidation. If the backend has denied access to the file, the
+  // parent's listing still shows the cached version, so a revalidation through that listing would succeed.
   core_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
@@ -303,9 +303,9 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
     child.make_current_like(target);
     const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
     if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
-    // The listing shows another version than the cached file has, but a listing cannot prove an outside change of a
-    // file. An exclusive mount therefore revalidates the first such file. One proven change makes all processes
-    // revalidate their entries, so the other files are only added to `stale`.
+    // The listing shows another version than the cached file has, so the file is added to `stale`. An exclusive mount
+    // must also report outside changes, and only a request for the file itself can prove one. Send that request for the
+    // first such file only, because one report makes all processes revalidate all their entries.
     if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry) == Revalidation::renewed) continue;
     stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
   }
@@ -325,11 +325,13 @@ bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> dir
     directories.pop_back();
     const Result<std::vector<FileInfo>> entries =
         mount_.backend().read_internal_dir(ctx, directory, {.max_entries = kMaxChangedChildren});
-    // The directory may have existed only for a lock file, which has been deleted since.
+    // Skip a directory that has disappeared. It may have existed only because it held a lock file, now deleted.
     if (!entries && is_absence(entries.error().code)) continue;
-    // More entries than the limit count as content of another program. Any other error proves nothing.
+    // If the directory has more than kMaxChangedChildren entries (too_large), assume that another program has written
+    // some of them. Any other error proves nothing.
     if (!entries) return entries.error().code == ErrorCode::too_large;
-    // An empty directory is not a side effect of RAGFS's own files, so a program has created it on purpose.
+    // A directory that exists only because of RAGFS's own files contains those files. An empty directory must therefore
+    // have been created on purpose.
     if (entries->empty()) return true;
     for (const FileInfo& entry : *entries) {
       Result<Path> child = Path::join(directory, entry.name);

@@ -213,7 +213,7 @@ class TreeWalker::SearchSource final : public CachedSource {
   enum class Mode : uint8_t {
     fill,
     no_fill,  // uses the files that are already in memory, but adds none to the cache
-    // Bypasses the cache for listings too. It asks the backend only for names, which saves a stat call per entry.
+    // Uses the cache neither for files nor for listings. Lists only names, which saves a stat call per entry.
     uncached,
   };
 
@@ -249,8 +249,8 @@ class TreeWalker::SearchSource final : public CachedSource {
     if (mode_ == Mode::fill) {
       if (std::optional<Bytes> hit = walker_.try_read_for_grep(context, file)) return std::move(*hit).slice(0, size);
     }
-    // Do not read an uncached file here, but leave it for a later batch of reads. A batch sends more requests at once
-    // than the search threads could, because there is only one of them per CPU.
+    // Do not read an uncached file on this search thread, but leave it for a later batch of reads. A batch sends many
+    // requests at once, whereas the search threads could send only one request per CPU.
     if (reads_batches_) return std::nullopt;
     Result<Bytes> data = read_file(context, file, 0, size);
     return data ? std::optional(*std::move(data)) : std::nullopt;
@@ -361,8 +361,8 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
     return walk_grep(source, path, options, sink);
   }
   if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
-  // The backend is a local directory, whose own grep would read each file separately. Use the files that are already in
-  // memory, because each hit saves one read.
+  // The backend is a local directory. If files are likely to be in this process's memory, let grep use those, because
+  // each hit saves one read from the directory. The other files are read from the backend, and are not cached.
   const bool uses_hits = expects_memory_hits_ && !ctx.bypass.cache && mount_.enabled();
   SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
   return walk_grep(source, path, options, sink);
@@ -378,7 +378,8 @@ std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView 
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   const CachePath target = mount_.cache_path(path);
-  // The size usually comes from the cached listing that led to this file.
+  // If the caller wants only the start of the file, look up the file's size, because a small file is read and cached as
+  // a whole. The size usually comes from the cached listing in which grep has found the file.
   const auto stat = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : ReadPath::FoundStat();
   if (stat.timeout) return std::unexpected(*stat.timeout);
   const CachedStat& info = stat.answer;

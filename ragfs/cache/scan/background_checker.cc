@@ -148,9 +148,9 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
   const int64_t backoff_ms = std::max(2 * next.backoff_ms, pages * kPauseAfterErrorMs);
   next.backoff_ms = has_failed ? std::min(backoff_ms, kMaxCheckBackoffMs) : 0;
   int64_t delay_ms = next.backoff_ms;
-  // While the budget of listing requests is low, delay the next check of this listing by one budget period for each of
-  // its pages. A long listing then uses no more requests over time than a listing of one page, which leaves the rest of
-  // the budget to the short listings.
+  // If the budget of listing requests is low, delay the next check of this listing by `budget_period_ms_` for each of
+  // its pages. A large directory then costs only one request per period on average, and cannot use up the requests that
+  // the checks of small directories need.
   if (is_budget_low && pages > 1) delay_ms = std::max(delay_ms, pages * budget_period_ms_);
   next.until = Deadline::in_ms(delay_ms);
   if (delay_ms == 0) postponed_.erase(listing);
@@ -177,9 +177,9 @@ void BackgroundChecker::check_file(PathView path) {
   charge(files_, 1);
   const Result<Revalidation> checked = replies_.revalidate(ctx, target, *entry);
   if (!checked) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
-  // If the revalidation has rejected the entry but has not invalidated it, the entry has no version, or one that cannot
-  // prove its content (is_racy()). No later revalidation could succeed either, so erase the entry and read the file
-  // again.
+  // Normally, a rejected entry has been invalidated by now. If it is still there, its version cannot prove its content:
+  // it has no version, or it was cached right after a change (is_racy()). Every later revalidation would fail too, so
+  // erase the entry and read the file again.
   if (*checked == Revalidation::rejected && find_old()) {
     core_.tiers().erase_file(target, ctx.deadline);
     if (entry->has_content()) (void)core_.fills().read_file(ctx, mount_, target);
@@ -194,10 +194,10 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
     if (!view || !entry->needs_revalidation_after_serving()) return std::nullopt;
     return pages_for_entries(view->size());
   }
-  // No valid listing was found. A write below the directory may have invalidated it while it was queued. Readers could
-  // still use that listing after a *recheck*, which tests that the write has not added or removed a subdirectory
-  // (listing_recheck.h). So do the recheck now. Its requests are not charged to the budget of background checks,
-  // because the next reader would otherwise have to send them.
+  // No valid listing was found, perhaps because a write below the directory has invalidated it since it was queued.
+  // Readers may still use such a listing if recheck_listing() shows that the write has not changed it, and then it
+  // still needs this check of its age. Do not charge the requests of recheck_listing() to the budget of background
+  // checks, because the next reader would otherwise have to send them.
   ctx.bypass.cache = false;
   const std::optional<RecheckedListing> rechecked = core_.fills().recheck_listing(ctx, mount_, target);
   if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;

@@ -59,8 +59,8 @@ class BackgroundChecker {
     const size_t max_running;
     // The budget of this queue: the number of backend requests that it may send per `budget_period_ms_`.
     const int64_t requests_per_period = 0;
-    // The monotonic time at which the requests sent so far would be finished, if they were sent at exactly the rate
-    // `requests_per_period`. The queue pauses while this time is too far in the future.
+    // Tracks how much of the budget has been spent, as a monotonic time. Each request moves this time forward by
+    // `budget_period_ms_ / requests_per_period`. The queue pauses while it is more than kBurstPeriods periods ahead.
     int64_t paid_at_ns = 0;
     Paths paths{kMaxQueuedPaths};
     std::set<Path> running = {};  // the paths that are being checked; they are not in `paths`

@@ -24,8 +24,9 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   constexpr int64_t kPollTimeoutMs = 100;
   const CachePath at = mount_.cache_path(path);
   if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
-    // Postpone the watcher's event while an open intent makes readers bypass the affected entries. For a directory,
-    // only the intent of a subtree counts, because other intents do not make readers bypass the entries below it.
+    // The event may come from a RAGFS mutation that is still running, so postpone it while that mutation's intent is
+    // open. That is safe only if the intent makes readers bypass all entries that the event concerns. For a directory,
+    // it must therefore be an intent for a whole subtree.
     const Stamp now = at.view().now();
     const Validity validity = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
     if (validity == Validity::open_intent) return false;
@@ -96,8 +97,8 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   if (ScanListener* const scanner = mount_.cache_path(PathView()).scanner) {
     scanner->report(changed.front(), ObjectKind::subtree, ScanListener::Event::outside_change);
   } else {
-    // This mount has no scans, so a further outside change would be found only after a stale read. Therefore stop
-    // treating the mount as exclusive at once.
+    // Without a scanner, this process cannot test whether the other program keeps writing, and would notice a further
+    // change only after serving outdated content. Therefore stop treating the mount as exclusive at once.
     suspend();
   }
   if (warn_) warn_(changed.front());

@@ -52,14 +52,14 @@ class OutsideChanges {
   bool is_own_file(PathView path) const;
   // Reports outside changes of the subtrees at `changed`, which must not be empty, to all processes that use the
   // backend. They raise their floors, and so revalidate their existing entries.
-  // If this process may have missed a RAGFS write since `entry` was filled, nothing more happens, because that write
-  // could explain the difference. Otherwise the method warns, and lets the mount's Scanner decide whether this process
-  // stops treating the mount as exclusive (suspend()). Without a Scanner, it calls suspend() at once.
+  // The method then logs a warning, and asks the mount's Scanner to find out whether the other program keeps writing.
+  // Without a Scanner, it calls suspend() at once. It skips these steps if this process may have missed a RAGFS write
+  // since `entry` was filled, because that write, and not another program, may have caused the difference.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
-  // Call it for a file that differs from its `entry`, if the log could not prove that entry current
-  // (Validity::unconfirmed). The change is not reported to other processes, because an earlier report may have covered
-  // it. But if this process has already stopped treating the mount as exclusive (suspend()), and no RAGFS mutation
-  // explains the difference, the mount stays non-exclusive for an hour from now.
+  // Extends a running suspend() to an hour from now, because the other program still seems to be writing. Call it if
+  // the backend's file differs from an `entry` that is Validity::unconfirmed, for example because it is below the
+  // floor. Does nothing if the mount is not suspended, or if a RAGFS mutation may explain the difference. The change is
+  // not reported to other processes, because an earlier report, which raised the floor, may have covered it.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
   // Call it for a file that differs from its `entry` while the log cannot be polled. The difference is remembered. When
   // the log answers again, the difference is reported as an outside change unless a mutation explains it.

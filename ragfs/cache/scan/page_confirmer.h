@@ -25,17 +25,18 @@ class PageConfirmer {
     bool was_used = false;
   };
   struct Outcome {
-    // The number of listed files and directories whose previous confirmation has allowed a cache hit. A confirmation is
-    // a record of the version that the backend had.
+    // The number of listed files and directories for which a reader has used the previously recorded version (see
+    // Confirmations). The ScanPlan estimates from this number how much these keys are read.
     size_t uses = 0;
     std::vector<Listing> listings;
     // True if a scan of the whole tree could not record a version, because the table for its confirmations is full.
     bool is_full = false;
   };
 
-  // Says how the listed versions are recorded in Confirmations. With `scan`, they have the stamps of their own pages.
-  // `bulk` is for a scan of the whole tree, whose pages all share the stamp that was passed to
-  // Confirmations::reset_bulk().
+  // Says which stamp the listed versions get when they are recorded in Confirmations.
+  // - `scan`: each version gets the stamp from just before the request for its page.
+  // - `bulk`, for a scan of the whole tree: all versions share the stamp that was passed to
+  //   Confirmations::reset_bulk().
   enum class Mode : uint8_t { scan, bulk };
 
   explicit PageConfirmer(const MountCacheState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
@@ -61,8 +62,8 @@ class PageConfirmer {
   void close_directory();
   void confirm_file(PathView directory, const FileInfo& file, const ReadStart& start);
   void confirm_listing(PathView directory, const ListingVersion& version, const ReadStart& start);
-  // Adds a confirmation: a record that the backend had this version of `path` at `start`. Returns true if the
-  // confirmation that it replaces has allowed a cache hit.
+  // Records in Confirmations that the backend had this version of `path` at `start`. Returns true if a reader has used
+  // the previous record for `path`, which shows that the path is being read.
   bool confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
 
   const MountCacheState& mount_;

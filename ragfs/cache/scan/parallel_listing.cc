@@ -117,9 +117,9 @@ ParallelListing::RangeRef ParallelListing::find_or_split_range() {
   RangeRef widest = ranges_.end();
   std::string split_key;
   for (RangeRef range = ranges_.begin(); range != ranges_.end(); ++range) {
-    // Choose the key at which this range would be split between two workers. It must not be longer than the prefix that
-    // the keys of the previous page shared. A longer key would probably lie within the next page, so the split would
-    // gain nothing.
+    // Choose the key at which this range would be split between two workers. It must not be longer than the common
+    // prefix of the keys in the range's previous page (`shared_bytes`). A longer key is so close to the last listed key
+    // that the next page would probably reach it, so the split would gain nothing.
     std::optional<std::string> key = shortest_key_between(range->after, range->last, range->shared_bytes);
     if (!key || (widest != ranges_.end() && key->size() >= split_key.size())) continue;
     widest = range;

@@ -8,8 +8,9 @@
 namespace ragfs {
 namespace {
 
-// Returns the number of key prefixes (spellings) under which `directory` may be stored, because read_dir() sends a
-// request for each of them. Every name in the path that needs encoding has two spellings, and so doubles the number.
+// Returns the number of key prefixes under which `directory` may be stored. read_dir() sends a request for each of
+// them. A name with special characters, such as "C++", has two spellings: RAGFS may escape it, but other programs do
+// not. Each such name in the path therefore doubles the number.
 size_t count_spellings(const KeyLister& lister, PathView directory) {
   constexpr size_t kMaxSpellings = 32;
   size_t spellings = 1;
@@ -78,9 +79,10 @@ void Scan::cover_ranges(size_t max_requests) {
         passed = last;
         continue;
       }
-      // A range that no scan has listed yet (`scan == 0`) has only one key. If a planned range extended to the end of
-      // the previous page (`is_dense`), that key is probably within the next page. In that case, continue directly
-      // after the previous page instead of starting at the key.
+      // Choose where the next page starts, which is normally the start of `range`. A range that no scan has listed yet
+      // (`scan == 0`) is just one newly cached key. If cached keys reached the end of the previous page (`is_dense`),
+      // that key probably follows soon. In that case, continue right after the previous page, so that no keys are
+      // skipped.
       const bool continues = end.is_dense && has_spare && range.scan == 0;
       const std::string after = continues ? end.key : std::max(end.key, range.after);
       std::optional<PageEnd> covered = cover_page(after, /*explores=*/false, max_requests);

@@ -44,7 +44,8 @@ class Scan {
  private:
   struct PageEnd {
     std::string key;
-    // True if the planned range of keys extends to the end of the listed page, so that more cached keys may follow.
+    // True if the ScanPlan has a range that reaches the end of this page. The keys right after the page are then
+    // probably cached too.
     bool is_dense = false;
   };
 
@@ -63,7 +64,7 @@ class Scan {
   size_t requests_ = 0;
   size_t speculative_requests_ = 0;
   // True if the object store's recursive listings may omit keys. In such a store, read_dir() sends a further request
-  // for each subdirectory.
+  // for each subdirectory, and cover_listings() must count those requests against its limit.
   bool probes_subdirectories_ = false;
   std::optional<Error> error_;
 };

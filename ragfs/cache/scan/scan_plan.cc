@@ -17,9 +17,9 @@ void add_uses(ScanPlan::Usage& usage, double uses, int64_t now_ns) {
   usage.is_cached = true;
 }
 
-// If the map of planned key ranges or listings is full, drops the least used quarter of them. Among equally used ones,
-// it drops every fourth instead of a contiguous run, so that the pages listed for the remaining neighbors still contain
-// the dropped keys.
+// If `items`, the planned ranges of keys or the planned listings, is full, drops the least used quarter of them. Among
+// equally used items, it drops every fourth one instead of adjacent ones. A dropped range then lies between remaining
+// ranges, so the pages that a scan lists for those probably include its keys too.
 template <typename Map>
 void make_room_in_plan(Map& items) {
   if (items.size() < ScanPlan::kMaxItems) return;
@@ -81,9 +81,9 @@ void ScanPlan::add_listing(const Path& directory, double uses, int64_t now_ns) {
 
 void ScanPlan::begin_scan(int64_t now_ns) {
   ++scan_;
-  // Drop the ranges and listings that have been unused for long. Measure that time up to the start of the previous
-  // scan, and not up to now. Later hits are not known yet, because only the next scan of an entry finds out whether the
-  // entry was read since its previous scan.
+  // Drop the ranges and listings that have not been read for a long time. Measure that time only up to the start of the
+  // previous scan (`began_ns_`). The plan learns of cache hits when a scan lists their entries, so it may not know of
+  // later hits yet.
   age_plan_items(ranges_, began_ns_);
   age_plan_items(listings_, began_ns_);
   began_ns_ = now_ns;
@@ -109,10 +109,9 @@ const std::pair<const std::string, ScanPlan::Range>* ScanPlan::cover_page(const 
     merged.uses += range.uses;
   }
   if (last.empty() && !explores) return nullptr;
-  // If the merged range of keys reaches into the last quarter of the listed page, extend it to the end of the page. The
-  // next page can then continue without skipping a key, and revalidate the directories that span both pages. Shorter
-  // ranges are not extended, because a range that fills its page needs a second page as soon as one key is created in
-  // it.
+  // If the merged range reaches into the last quarter of the page, extend it to the end of the page. The next page then
+  // starts without a gap, which is necessary to revalidate a directory whose keys span both pages. Do not extend a
+  // shorter range: a range that fills its page costs a second request as soon as one more key is created in it.
   if (explores || page.keys.empty() || last >= page.keys[page.keys.size() * 3 / 4].key) last = end;
   if (uses > 0) add_uses(merged, static_cast<double>(uses), now_ns);
   return &*ranges_.insert_or_assign(std::move(last), std::move(merged)).first;
@@ -135,9 +134,9 @@ std::string ScanPlan::skip_covered(std::string after) const {
   return after;
 }
 
-// A range that no scan has listed yet has a single key, while the other ranges stand for whole pages. The single keys
-// get their own share of `count`. Their `uses` (estimates of how much they are read) cannot be compared with those of a
-// page, because the page around a single key may contain many more keys that are being read.
+// There are two sorts of ranges: single keys that no scan has listed yet, and whole pages. Their `uses` (estimates of
+// how much they are read) are not comparable, because a page counts the reads of all its keys, and a single key does
+// not count those of its neighbors. Part of `count` is therefore reserved for the single keys.
 std::vector<std::string> ScanPlan::most_used_ranges(size_t count) const {
   const auto pending = pending_by_uses(ranges_, scan_);
   const auto used_pages = static_cast<size_t>(std::ranges::count_if(

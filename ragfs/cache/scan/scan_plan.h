@@ -30,8 +30,8 @@ class ScanPlan {
     // Estimates how much this range of keys or this listing is read. An entry adds about 1 for each period between two
     // scans in which it is read. Each scan reduces the total by a quarter.
     double uses = 0;
-    // The time at which the plan last learned of a read or a stored entry. Until then, it is the time when the range or
-    // listing was added to the plan.
+    // The time at which the plan last learned that an entry here was read or stored. If that has never happened, it is
+    // the time at which the range or listing was added to the plan.
     int64_t used_at_ns = 0;
     // True if this process knows of a cached entry here. Even if it is false, another process may have stored entries
     // in the provider.
@@ -54,8 +54,8 @@ class ScanPlan {
   // a long time.
   void begin_scan(int64_t now_ns);
   // Records that the current scan has listed `page`, whose keys start above `after`, and merges the planned ranges of
-  // keys within it into one range. `uses` is the number of the page's entries whose previous revalidation has allowed a
-  // cache hit.
+  // keys within it into one range. `uses` is the number of the page's files and directories for which a reader has used
+  // the result of the previous scan.
   // With `explores`, the whole page becomes a range, even if it has no cached key.
   // Returns the merged range, or nullptr if there is none. Pointers to ranges are valid until the plan is next changed.
   const std::pair<const std::string, Range>* cover_page(const std::string& after, const KeyPage& page, size_t uses,

@@ -12,7 +12,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
-// The interval between the calls of keep_epoch_lease(). After each call, LeaseRenewer renews the lease for a minute.
+// While a mount with periodic scans is in use, the scanner calls Coordinator::keep_epoch_lease() at this interval, so
+// that a hit after a pause need not wait for that lease. Each call keeps the lease renewed for at least a minute.
 constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
@@ -24,8 +25,8 @@ constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
 // After an outside change, the tree is listed twice, to find out whether the other program is still writing. The pause
 // between the two listings is just over a minute, so that a program that runs once a minute writes during the pause.
 constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;
-// A scan of the whole tree may send at most this many requests per cached entry, because it saves each entry only one
-// version check. In S3, two listing requests cost as much as 25 version checks.
+// A scan of the whole tree may send at most this many listing requests per cached entry. A larger scan is not worth its
+// cost, because it saves only one version check per entry. In S3, two listing requests cost as much as 25 such checks.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
@@ -231,8 +232,8 @@ void Scanner::scan_tree(const ReadStart& start) {
   failures_ = 0;
   tree_scan_ = start;
   if (!error) tree_covered_at_ns_ = clock_.now_ns();
-  // If the tree was too large for this scan, repeat the scan only when it may send 1.5 times as many requests (or
-  // kMaxRequests). Otherwise it would not get much further.
+  // Record how many requests the next scan of the tree must be allowed in order to start. If the tree was too large for
+  // this scan, require 1.5 times as many requests, because a scan with fewer would not get much further.
   tree_requests_ = error ? std::min(scan.requests() * 3 / 2, kMaxRequests) : scan.requests();
   const bool has_few_entries = scan.requests() == allowed && allowed < kMaxRequests;
   if (!error || has_few_entries) return set_warning("");
@@ -273,8 +274,8 @@ void Scanner::compare_with_tree_scan() {
 size_t Scanner::allowed_workers() const {
   if (lister_->is_throttled()) return 0;
   // Give the scan one worker thread less for each read that is waiting for the backend, so that the scan does not slow
-  // down the readers. Always keep one worker, because readers need version checks until the scan has revalidated their
-  // entries.
+  // down the readers. Leave it at least one worker, because the scan must finish: until then, readers have to
+  // revalidate their entries one by one.
   size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
   const int64_t now_ns = clock_.now_ns();
   for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {
@@ -317,8 +318,9 @@ void Scanner::scan_plan() {
   }
 }
 
-// Lists the keys around `path`. It uses at most half of the requests that the next periodic scan will not need, so that
-// some remain for exploring other parts of the tree.
+// Lists the keys around `path`, so that the cached entries near it are revalidated too. All scans share a limited
+// budget of requests (ScanBudget). This method first sets aside the requests that the next periodic scan will need. It
+// spends at most half of the rest, so that some remain for calls with other paths.
 void Scanner::explore(PathView path) {
   const double shortfall = static_cast<double>(needed_requests_) - requests_in(next_scan_ns_ - clock_.now_ns());
   const double spare = budget_.tokens() - std::max(shortfall, 0.0);

@@ -130,8 +130,8 @@ class Scanner final : public ScanListener {
   // The time at which the last scan of the whole tree ended. It is empty unless that scan has listed every key.
   std::optional<int64_t> tree_covered_at_ns_;
   size_t tree_requests_ = 1;  // the requests that the next tree scan is expected to need
-  // The stamp from just before the last periodic scan or, until there is one, before the first explore(). If the floor
-  // rises above this stamp, the planned keys must be listed again.
+  // The stamp from just before the last periodic scan. Before the first one, it is the stamp from just before the first
+  // explore(). If the floor rises above this stamp, the scans' results are useless, so the keys must be listed again.
   Stamp scanned_at_;
   size_t needed_requests_ = 0;    // the requests that the next periodic scan is expected to need
   size_t listing_requests_ = 0;   // the part of `needed_requests_` that is for cover_listings()

@@ -1,8 +1,9 @@
 // TurnQueue: a bounded FIFO queue of distinct paths, in which every path that is added repeatedly gets a turn.
 //
-// Suppose that a full queue gave each free place to the next path that is added. Every scan adds its paths in the same
-// order, so the first paths of each scan would get all places. Instead, the paths that do not fit are admitted in the
-// cyclic order of their hashes. Only the next kMaxWaiting paths of that order are remembered.
+// Every scan adds its paths in the same order. If a full queue gave each free place to the next path that is added, the
+// last paths of the scans would never get one. Instead, the paths that do not fit wait in a list that is sorted by
+// their hashes. Free places go to them in that order, starting again at the lowest hash after the highest. The list
+// holds only the kMaxWaiting paths whose turn comes next.
 // Thread-safety: not synchronized.
 #pragma once
 

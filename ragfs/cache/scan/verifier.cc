@@ -88,7 +88,8 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
   if (path.is_root()) return verify_subtree(ctx, path, report, after);
   const Result<FileInfo> top = mount_.backend().stat(ctx, path);
   if (!top) {
-    // A file that another program has removed may still be cached.
+    // The stat has failed. If the path does not exist, still verify its entry, because another program may have removed
+    // a file that is cached.
     const bool is_stale =
         top.error().code == ErrorCode::not_found && !verify_entry(ctx, path, ObjectKind::file, report);
     if (!is_stale) return std::unexpected(top.error());
@@ -105,8 +106,9 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
 Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report,
                                       std::optional<PathView> after) {
   constexpr int64_t kMinStepNs = kNsPerSec;
-  // A subtree may be verified in several calls (steps), and each step must first walk to `after`, where the previous
-  // step ended. The step then works at least this many times as long as that walk took.
+  // A subtree may be verified in several calls (steps). Each step must first walk past the finished paths, up to
+  // `after`. So that this overhead stays small, the step then verifies for at least this many times as long as that
+  // walk took.
   constexpr int64_t kStepPerResumption = 10;
   const int64_t began_ns = Clock::system().monotonic_ns();
   const PathView done = after.value_or(PathView());

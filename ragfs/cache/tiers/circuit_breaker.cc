@@ -39,10 +39,10 @@ void CircuitBreaker::on_failure(const CacheKey& key, std::string_view reason, bo
   trouble_.detail = reason;
   failed_key_ = key;
 
-  // One breaker covers all cache servers of an engine. If only some servers fail, and callers may stop waiting for any
-  // slow call (Abandon::all), keep the breaker closed. The other servers are still useful, and the failures are cheap:
-  // a slow call about doubles the time of a read, and a quick failure costs almost nothing. A few successes are also
-  // carried over into the next counting window, because it may happen to begin with several keys of a failed server.
+  // An engine has one breaker for all its cache servers. Keep that breaker closed if only some servers fail, because
+  // the others are still useful. This requires that callers may stop waiting for any slow call (Abandon::all), which
+  // makes failures cheap: a slow call then only about doubles the time of a read. For the same purpose, a new counting
+  // window starts with a few of the previous window's successes, because its first calls may all go to a failed server.
   const bool tolerates_lost_nodes = config_.probes_with_puts && config_.abandon == Abandon::all;
   uint64_t percent_to_open = 25;
   if (tolerates_lost_nodes) percent_to_open = is_slow ? 75 : 90;

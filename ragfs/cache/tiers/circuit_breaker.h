@@ -46,9 +46,9 @@ class CircuitBreaker {
 
   void on_success();
   // Records a failed call. `key` is one of the call's keys, and is kept for the next probe (test call).
-  // `is_slow` means that the call counts as failed because it took too long (WaitPolicy). A slow provider may pass its
-  // probes although its real calls fail. If the breaker has only just closed, such a failure therefore does not reset
-  // the pause before the next probe to its shortest length.
+  // `is_slow` means that the call counts as failed because it took too long (WaitPolicy). If such a call opens the
+  // breaker again soon after it has closed, the pause before the next probe keeps growing instead of being reset. The
+  // reason is that a slow provider may pass every probe although its real calls fail.
   void on_failure(const CacheKey& key, std::string_view reason, bool is_slow);
   // If the breaker is open and it is time for a probe (a test call), enters the state `probing` and returns the key of
   // the last failed call. The caller must then send the probe and call end_probe(). Otherwise returns nullopt.

@@ -135,9 +135,10 @@ LatencyHistogram& GuardedProvider::latencies_of(CallKind kind) {
 
 // --- Probes ---
 
-// Sends a probe: the test call that decides whether an open circuit breaker closes again. health() fails if any cache
-// server of the provider fails, so it cannot be the only kind of probe. The breaker of a single server is probed with
-// one of that server's keys instead. For an engine, every second probe is a put, which needs only one working server.
+// Sends a probe: the test call that decides whether an open circuit breaker closes again. The usual probe is health(),
+// but that fails if any cache server of the provider fails. Two cases therefore need another probe:
+// - A breaker that covers a single server is probed with a key of that server, `failed_key`.
+// - For an engine, whose servers share one breaker, every second probe is a put, which needs only one working server.
 Result<void> GuardedProvider::send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key) try {
   const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
   // Probe with an erase and not with a get, because the key's value may be so large that a get always times out.
@@ -175,8 +176,9 @@ bool GuardedProvider::admits(CircuitBreaker& breaker) {
 
 bool GuardedProvider::is_available() {
   if (in_process_) return admits(breakers_.unnamed());
-  // Let every open circuit breaker send its test call, even if its cache server no longer owns any keys. The call then
-  // goes to the new owner of the key, and its success closes the breaker.
+  // Let every open circuit breaker send its test call, even if the keys of its cache server have moved to other
+  // servers. The test call uses one of those keys, so it then reaches the key's new server, and its success closes the
+  // breaker.
   for (CircuitBreaker* breaker : breakers_.all()) admits(*breaker);
   return std::ranges::all_of(breakers_.current(), &CircuitBreaker::is_closed);
 }

@@ -47,8 +47,8 @@ struct GuardCounts {
   uint64_t calls = 0;
   uint64_t hits = 0;    // keys that a remote provider has returned, whether or not their entries were valid
   uint64_t misses = 0;  // keys that a remote provider did not have
-  // Calls that were not sent, because a circuit breaker was open, or because the caller of an earlier call had stopped
-  // waiting for it. That earlier call was for the same key, or for an earlier part of the same batch.
+  // Calls that were not sent to the provider. Either a circuit breaker was open, or an earlier call for the same key or
+  // for another part of the same batch was so slow that its caller had stopped waiting for it.
   uint64_t shed = 0;
   uint64_t opened = 0;  // how often a circuit breaker has gone from closed to open
   // The total time for which the circuit breaker was not closed. If each cache server has its own breaker, this is the

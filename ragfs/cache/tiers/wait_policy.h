@@ -27,8 +27,8 @@ namespace ragfs {
 
 class WaitPolicy {
  public:
-  // The result of record_call(). `too_late` means that the call took longer than both a backend read and a healthy
-  // provider would, at a time when the provider counts as slow.
+  // The result of record_call(). A call is `too_late` if the provider counts as slow, and the call took longer than the
+  // same work would take both in the backend and in a healthy provider.
   enum class Timing : uint8_t { tolerated, too_late };
 
   explicit WaitPolicy(int64_t timeout_ms);

@@ -13,10 +13,10 @@
 namespace ragfs {
 namespace {
 
-// A write normally adds its file to the cached listing. It skips that update if the number of entries would reach a
-// multiple of this number, and the listing then stays invalid until a reader lists the directory again. Each update
-// copies the whole listing. Without this limit, importing many files into one directory would take quadratic time, even
-// if the listing is never read.
+// A write normally adds its file to the parent's cached listing, which copies the whole listing. Importing many files
+// into one directory would therefore take quadratic time, even if nobody reads the listing. To prevent that, a write
+// skips the update if the number of entries would reach a multiple of this number. The listing is then invalid, and is
+// not updated again until a reader has listed the directory.
 constexpr size_t kDropEveryEntries = 1'000;
 constexpr int64_t kListingPollTimeoutMs = 100;
 
@@ -76,8 +76,9 @@ ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, PathView p
       is_lock_file_name(path.name()) ? mount.serves(path.parent(), ObjectKind::listing) : mount.serves(path, kind);
   if (!is_served) return;
   if (traits.is_unlistable(path)) return;
-  // Poll the log if a listing may be cached. With a log in Redis, the read lease ends soon after the last read, and the
-  // non-blocking lookups below miss without a lease.
+  // The lookups below do not block, so they miss if the view of the log is not current. With a log in Redis, the lease
+  // on that view ends soon after the last read. Therefore poll the log first if a listing may be cached, unless that
+  // would also need a backend request (needs_epoch_lease()).
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, core, path)) {
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
   }
@@ -110,7 +111,8 @@ bool ListingUpdate::collect_parent_of(PathView child) {
   const bool is_usable = hit && may_update(hit->envelope.info);
   const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
   if (!view) {
-    // If a listing further up showed that `dir` is missing, the mutation creates it with `child` as its only entry.
+    // No usable listing of `dir` is cached. If a listing further up showed that `dir` is missing, its new listing is
+    // known anyway: the mutation creates `dir` with `child` as its only entry.
     if (found_.absent_at_ns) listings_.push_back({dir, child, {}, {}, *found_.absent_at_ns});
     return true;
   }
@@ -145,7 +147,8 @@ bool ListingUpdate::was_alone_in(PathView dir) const {
     return false;
   }
   if (dir != path_ && target.check_own(ObjectKind::file, before_) != Validity::valid) return false;
-  // The test also fails if the epoch has changed or if `before_` is below the floor.
+  // No subtree at or above `dir` may have changed either. check_subtrees() also fails if the view cannot tell, because
+  // the epoch has changed or `before_` is below the floor.
   return target.check_subtrees(before_) == Validity::valid;
 }
 
@@ -197,9 +200,9 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
-  // If a cached listing showed that the path was absent, give the new empty listing the age of that listing. The
-  // backend may have relied on that listing (CreationHints::is_absent), and then has not itself looked for keys below
-  // the path.
+  // Store an empty listing for the new directory. If a cached listing showed that the path was absent, the backend may
+  // have trusted it (CreationHints::is_absent) and not looked for keys below the path. The evidence that the directory
+  // is empty is then as old as that cached listing, so the new listing gets the same age.
   store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
                         {});
 }

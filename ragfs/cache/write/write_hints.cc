@@ -46,16 +46,20 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   if (answers_checks) old_listing_ = listed.old_listing;
 }
 
-// A hint is a cached fact that lets the backend skip a check, so it is dropped if another mutation may have made it
-// false. The log's state of the file and of the listings above it cannot show that, because this mutation's own intent
-// has changed it. Each hint is therefore tested against other objects that every conflicting mutation names in the log.
+// Drops each hint that another mutation may have made false since `before_`, because the backend would skip a check on
+// the basis of that hint. The cached file and listings from which the hints came cannot be validated for this purpose,
+// because this mutation's own intent covers them. Instead, each test looks for the items that a conflicting mutation
+// would have added to the log. For example, `has_parent` is dropped if an ancestor has been mutated as a file.
 CreationHints WriteHints::hints() const {
   const CachePath target = mount_.cache_path(path_);
   if (target.check_subtrees(before_) != Validity::valid) return {};
   CreationHints hints = hints_;
-  // Every mutation that could make the path a directory names the path's listing in the log. If this mutation is a
-  // mkdir, its own open intent names that listing too, so the test for `is_absent` ignores open intents.
+  // Every mutation that could make the path a directory names the path's listing in the log. Drop `is_not_directory` if
+  // such a mutation has committed or is running.
   if (target.check_own(ObjectKind::listing, before_) != Validity::valid) hints.is_not_directory = false;
+  // Drop `is_absent` only if such a mutation has committed. The backend uses this hint for a mkdir, whose own open
+  // intent names the path's listing, so a test that counted open intents would always drop it. A concurrent mkdir is
+  // still detected, because the backend writes the directory's marker key only if that key does not exist.
   if (!target.view().shows_no_change(mount_.identity()->object_id(path_, ObjectKind::listing), before_)) {
     hints.is_absent = false;
   }

@@ -30,13 +30,14 @@ class WriteHints {
   // except for those that another mutation may have made false since this object was constructed. For example, the
   // intent may have had to wait for a rename to this path.
   CreationHints hints() const;
-  // Call this after appending the intent. Returns what the cache knows about the file that the write replaces. For a
-  // write with a `condition`, the result contains the cached version only if the entry is recent and no mutation has
-  // changed the file since. The backend's own condition on the ETag cannot replace this test: all empty files have the
-  // same ETag, and MinIO ignores the condition if the file is missing.
+  // Call this after appending the intent. Returns the cached state and version of the file that the write replaces,
+  // which the backend may send as the condition of its first PUT. If the caller has its own `condition`, the version is
+  // returned only if the entry needs no revalidation and no mutation has changed the file since. The reason is that a
+  // PUT with an outdated version does not always fail: all empty files have the same ETag, and MinIO ignores the PUT's
+  // condition if the file is missing.
   CachedTarget target(const VersionCondition& condition) const;
-  // Call this after the mutation. If the facts that were passed to the backend came from a listing that needs a
-  // revalidation, queues that revalidation.
+  // Call this after the mutation. hints() may have relied on a cached listing whose age requires a revalidation. In
+  // that case, this method queues a background revalidation of the listing, as a read of the listing would.
   void check_old_listing() const;
 
  private:

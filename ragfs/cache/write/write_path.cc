@@ -186,7 +186,8 @@ class WritePath::Write {
 
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.core_.config().mutation_deadline(ctx_.deadline);
-    // A mkdir adds an entry to the listings only if the object store writes a marker key for each directory.
+    // `adds_entry` is true if the new path can be added to the cached listings. For a mkdir, that requires an object
+    // store in which mkdir writes a marker key, because an empty directory would otherwise not be listed.
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
     RAGFS_RETURN_IF_ERROR(mutation_.lock(deadline));
@@ -227,10 +228,11 @@ class WritePath::Write {
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  // A late request is an unanswered request that the backend could still apply. In an exclusive mount, the wait for
-  // such requests is normally deferred until the unmount or the exit. If the mount has already been removed, this
-  // mutation waits itself. unmount() first sets is_unmounted() and then reads the end of the deferred wait, whereas a
-  // mutation first extends that wait and then reads is_unmounted(). At least one of the two therefore waits.
+  // Waits until no late request, that is, one that got no reply, can still be applied by the backend. An exclusive
+  // mount normally leaves that wait to the unmount or the exit of the process. If the mount has already been removed,
+  // unmount() may have finished waiting, so this mutation waits itself.
+  // If the two run concurrently, at least one of them waits: unmount() sets is_unmounted() before it reads
+  // deferred_wait_end(), and the mutation's commit extends deferred_wait_end() before is_unmounted() is read here.
   Result<void> wait_for_late_requests() {
     if (writes_.mount_.is_unmounted())
       mutation_.extend_wait(writes_.mount_.identity()->coordinator->deferred_wait_end());
@@ -425,8 +427,8 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
                                       const VersionCondition& condition) {
-  // This stat only decides whether the provider is later searched for the invalid entries below the two paths. The
-  // validity of entries does not depend on its result, so it may run before the locks are taken.
+  // This stat only finds out whether a directory is renamed, in which case the entries below both paths are later
+  // deleted from the provider. They become invalid whatever the stat returns, so it may run before the locks are taken.
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
   for (const PathView side : {from, to}) {
@@ -545,15 +547,14 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 
 // --- Symlinks ---
 
-// Returns the directory that really contains a change that was made through a symlink or another alias. Only the commit
-// names that directory; the intent did not. Reads that overlap the mutation may therefore see the old or the new state,
-// but reads that start after the mutation see the new state. If the directory cannot be determined, the result is the
-// root of the mount.
+// Returns the directory that really contains a change that was made through a symlink or another alias, or the root of
+// the mount if that directory cannot be determined. The caller adds the result to the commit, so later reads see the
+// change. The intent did not cover this directory, so reads during the mutation may see the old or the new state.
 Path WritePath::real_directory(const Context& ctx, PathView path) const {
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
-  // For /link/file, the change is in the directory that /link points to. The change may be anywhere in two cases: the
-  // last component is a symlink, or the parent path contains no symlink, so that the alias has another cause, such as a
-  // hard link or a bind mount.
+  // For /link/file, the change is in the directory that /link points to. In two cases the location is unknown:
+  // - The last component of the path is itself a symlink.
+  // - The path contains no symlink, so it is aliased for another reason, such as a hard link or a bind mount.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
   return known ? *parent : Path();
 }
