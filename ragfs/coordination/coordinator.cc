@@ -157,8 +157,9 @@ bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follow
 
 void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
   parts_->follower.set_unwatched(std::move(reason), until, startup);
-  // Clearing a `reason` that was set earlier requests a new floor. Raise the floor now instead of at the next read. The
-  // cache entries that later writes store then have a stamp above the floor, and need no revalidation.
+  // If the call above has ended the revalidation of every hit, the floor must be raised. Do that now instead of at the
+  // next read. Otherwise, the cache entries that writes store until then would be below the new floor, and would need a
+  // revalidation.
   if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
   parts_->follower.report_change();
 }

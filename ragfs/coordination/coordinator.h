@@ -163,8 +163,10 @@ class Coordinator {
   // Tells all nodes that another program has changed `objects`, and possibly more. It appends two log entries:
   // - A mark raises every node's floor. If the log fails, the mark is appended later, and this node serves no hit until
   //   then.
-  // - A commit of `objects`, which has no intent, keeps other nodes from reporting the same change again.
-  // This does not make the node a writer: it does not take the presence lock `writing`, and never changes the epoch.
+  // - A commit of `objects` without an intent invalidates their cache entries. Other nodes thus do not find the same
+  //   change and report it again.
+  // The call does not count as a write: it does not announce this node as a writer to the other processes on its host,
+  // and never changes the epoch.
   void report_outside_change(std::vector<ObjectId> objects, Deadline deadline);
   // Remembers a possible outside change while the log is unreachable: the backend has just returned something that
   // differs from a cache entry with `stamp`. When the log answers again, the node checks whether a mutation of the
@@ -179,10 +181,11 @@ class Coordinator {
   // its older cache entries of these objects. If the append fails, is_current() is false until the floor has been
   // raised.
   void require_revalidation(std::span<const ObjectId> objects);
-  // Turns the revalidation of every hit on or off. It is on while `reason`, a message for the operator, is not empty.
-  // Callers set a reason while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may
-  // miss changes. Clearing the reason raises the floor. Passing `until` starts an upgrade period, during which a
-  // program that does not use the log is expected to write. The first read after `until` clears the reason.
+  // Makes this node revalidate every hit for as long as `reason`, a message for the operator, is not empty. Callers set
+  // a reason while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss changes.
+  // A call with an empty `reason` ends that mode and raises the floor.
+  // `until` is for the upgrade period, in which OpenViking's own module may still write without using the log. The
+  // first read after that time clears the reason.
   void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
   bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;

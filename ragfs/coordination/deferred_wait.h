@@ -26,8 +26,9 @@ class DeferredWait {
     epoch_ = epoch;
     end_ = later(end_, expiry);
   }
-  // Returns the time until which a writer in `epoch` must wait for the locks that finished mutations have left in the
-  // logs of other epochs. The time is in the past if this process has seen no such lock.
+  // Returns the time before which this process must not write in `epoch`. Until then, a delayed request of a mutation
+  // that has finished in another epoch may still reach the backend, and the lock that guards against this request is
+  // only in that other epoch's log. The time is in the past if this process has seen no such lock.
   Deadline end_in(uint64_t epoch) const {
     const MutexLock lock(mutex_);
     return epoch == epoch_ ? end_of_earlier_epochs_ : end_;

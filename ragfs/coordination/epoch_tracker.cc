@@ -60,9 +60,9 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
     if (result && (!(*result)->grant.may_write || (*result)->epoch_lease_until_ns < at_ns)) {
       result = fail(ErrorCode::unavailable, "the epoch record does not permit writes yet");
     }
-    // A short-lived command may join its log only now, at its first write. The log's first reply always reports missed
-    // entries (a gap), and a gap during a write keeps the written content from being cached. So get that reply now,
-    // before the intent.
+    // A short-lived command may use the log for the first time now, at its first write. Send a request to the log
+    // before the intent, by raising the floor. The first reply of a log always says that this process has missed
+    // entries, and if that reply came during the write, the written content could not be cached.
     if (must_acquire && result && (*result)->grant.log != nullptr && follower_.needs_new_floor()) {
       follower_.raise_floor(**result, LogFollower::kRequestTimeoutMs, deadline);
     }

@@ -33,9 +33,10 @@ constexpr int64_t kDrainMs = 1'000;
 constexpr int64_t kMaxLockWaitMs = 30'000;
 constexpr int kMaxLockPollMs = 25;
 constexpr size_t kMaxForbiddenStates = 64;
-// A mutation may leave its lock in a log in shared memory (a ring), because one of its requests may still arrive. It
-// returns before that lock has expired only while fewer intents than this are open. The reason is that a full ring
-// drops the intents that expire first, and such locks have a shorter TTL than ordinary intents.
+// If a request of a mutation may still reach the backend, the mutation leaves its lock in the log. A log in shared
+// memory has room for only Ring::kSlots open intents. When it is full, it drops the intent that would expire first,
+// which is usually such a lock. So if this many intents are open, the mutation does not rely on the log, and waits for
+// the lock's expiry before it returns.
 constexpr size_t kMaxOpenIntentsToDefer = Ring::kSlots / 2;
 
 ObjectId forbidding_object(uint64_t state) { return mix64(state) & ~ObjectId{1}; }
@@ -68,9 +69,9 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
       blocking_(exclusive_objects(objects.enclosing)),
       overlapping_(std::move(objects.entries)),
       only_lock_files_(objects.only_lock_files) {
-  // A large batch of writes names an enclosing subtree instead of its files, so such subtrees normally count as
-  // overlapping. They do not count for a mutation of lock files: a batch changes no lock file, and must not delay the
-  // renewal of a path lock.
+  // A large batch of writes names an enclosing subtree in its intent instead of each file. An intent that names a
+  // subtree around our paths therefore counts as overlapping our lock. The exception is if our paths are lock files: a
+  // batch changes no lock file, and waiting for it would delay the renewal of a path lock.
   if (!only_lock_files_) {
     overlapping_.insert(overlapping_.end(), objects.enclosing.begin(), objects.enclosing.end());
   }
@@ -123,9 +124,9 @@ void IntentLock::forbid(uint64_t state) {
 
 bool IntentLock::is_forbidden(uint64_t state) const {
   if (log() == nullptr) return false;
-  // holders_of() returns nullopt after a change of the epoch. Returning false is then safe, because the caller's
-  // request must still pass confirm(). That call either fails, or takes the lock again and first waits for the locks
-  // that finished mutations have left in the earlier epoch's log.
+  // After a change of the epoch, holders_of() returns nullopt, and this method returns false although `state` may still
+  // be forbidden. That is safe, because the caller must call confirm() before it sends its request. confirm() then
+  // either fails, or waits until the locks that forbid states in the earlier epoch's log have expired.
   const std::optional<std::vector<uint64_t>> holders = holders_of({forbidding_object(state)});
   return holders && !holders->empty();
 }
@@ -154,8 +155,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
   const Deadline expiry = Deadline::in_ms(kExpiryMs);
-  // The lock stays in the log after this mutation. Record it in this process's memory first, because the append below
-  // may fail. Other processes learn of the lock from the log if the append succeeds.
+  // A request of this mutation may still reach the backend, so its lock must stay in force until `expiry`. Record that
+  // in this process's memory first, because the append below may fail. Other processes learn of the lock from the log
+  // if the append succeeds.
   if (!only_lock_files_) announcer_.follower().deferred_wait().on_kept_lock(intent_.session->grant.epoch, expiry);
   if (is_lost()) return expiry;
   LogEntry kept = intent_.entry;
@@ -180,9 +182,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
 InvalidationLog* IntentLock::log() const {
   const LogGrant& grant = intent_.session->grant;
   if (grant.log != nullptr) return grant.log.get();
-  // There is no invalidation log, so the intent went to lock_log, which serves only for locks. We always read that log
-  // from position 0, so each of its replies has `gap` set. If `gap` is not set, the append has failed, and the mutation
-  // has no lock.
+  // This epoch has no invalidation log, so the intent was appended to lock_log, a log that serves only for locks. `gap`
+  // tells whether that append has succeeded: we read lock_log from position 0, so every real reply has `gap` set,
+  // whereas a failed append leaves an empty reply. After a failure, the mutation has no lock.
   return intent_.reply.gap ? grant.lock_log.get() : nullptr;
 }
 
@@ -332,8 +334,9 @@ Result<void> IntentLock::wait_for_epoch_lease(Deadline deadline) {
 }
 
 Result<void> IntentLock::confirm(Deadline deadline) {
-  // An exclusive lock that the mutation depends on also needs a valid epoch lease. A writer that switches to another
-  // log does not see our lock, and waits only until the leases of our epoch have ended.
+  // If the mutation cannot continue without its exclusive lock, also make sure that this process may still rely on the
+  // current epoch (its epoch lease). Once all such leases have ended, another process may start writing in a new epoch,
+  // whose log does not contain our lock.
   if (on_loss_ == OnLoss::stop && has_exclusive_intent() && intent_.session->grant.log != nullptr) {
     RAGFS_RETURN_IF_ERROR(wait_for_epoch_lease(deadline));
   }

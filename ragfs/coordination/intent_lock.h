@@ -53,16 +53,18 @@ class IntentLock {
   // includes this special ID, which tells other mutations not to treat the intent as a lock.
   static constexpr ObjectId kLateCallObject = 2;
 
-  // Whether the lock stays in the log after its mutation, and in which mode. `as_held` means exclusive if the lock has
-  // ever been exclusive, and otherwise shared. The values are ordered from the weakest to the strongest.
+  // If a request of a finished mutation may still reach the backend, the mutation's lock stays in the log until it
+  // expires (keep_until_expiry()). `Kept` says whether the lock stays, and in which mode. `as_held` means exclusive if
+  // the lock has ever been exclusive, and otherwise shared. The values are ordered from the weakest to the strongest.
   enum class Kept : uint8_t { no, shared, as_held, exclusive };
-  // Says who waits for the expiry of a lock that stays in a log in shared memory (a ring) after its mutation. Somebody
-  // must wait, because a ring disappears when its last process exits. With `by_caller`, the mutation returns only after
-  // the expiry.
+  // A lock stays in the log after its mutation if a request may still reach the backend. A log in shared memory (a
+  // ring) would lose that lock when its last process exits, so somebody must wait until the lock expires. `Wait` says
+  // who waits. With `by_caller`, the mutation returns only after the expiry.
   enum class Wait : uint8_t {
     by_caller,
-    // The mutation returns at once, and processes wait only before they exit or write in another epoch
-    // (deferred_wait.h). Use this only if all writers of the backend are expected to use this ring.
+    // The mutation returns at once, without waiting for the expiry of the lock that it leaves in the log. Instead, its
+    // process waits for that expiry before it exits, and every process that has seen the lock waits before it writes in
+    // another epoch (deferred_wait.h). Use this only if all writers of the backend are expected to use the same log.
     deferred,
   };
 
@@ -100,19 +102,22 @@ class IntentLock {
   // in one state, such as a key with a certain ETag. `state` is a hash of that state. Until the kept lock expires,
   // other mutations wait before they bring the backend back into that state.
   void forbid(uint64_t state);
-  // Call this after keep_until_expiry() if the backend may ignore the conditions of requests. guard_late_requests()
-  // then makes the mutation itself wait wherever Wait::deferred would have postponed the wait.
+  // Makes guard_late_requests() treat Wait::deferred as Wait::by_caller: unless the log is in Redis, the mutation then
+  // returns only after the lock that it leaves in the log has expired. Call this after keep_until_expiry() if the
+  // backend may ignore the condition of a request, such as If-Match.
   void refuse_deferred_wait() { backend_wait_ = Wait::by_caller; }
-  // Whether another mutation has passed `state` to forbid(), because its late request could take effect in that state,
-  // and the lock that it has left in the log has not expired yet. Sends no request.
+  // Whether the backend must not be brought into `state` now, because a delayed request of another mutation could then
+  // take effect. That is the case from the end of a mutation that has called forbid(state) until the expiry of the lock
+  // that it has left in the log. Sends no request.
   bool is_forbidden(uint64_t state) const;
   // Waits until is_forbidden(state) is false. Must be called before a request that could bring the backend back into
   // `state`.
   // Errors: lock_conflict at the deadline; those of renew().
   Result<void> wait_until_allowed(uint64_t state, Deadline deadline);
-  // Must be called once, after the mutation's last request. If keep_until_expiry() was called, appends the kept lock to
-  // the log. Returns the earliest time at which the mutation may report success. If a later writer might not see the
-  // kept lock, that time is the lock's expiry; otherwise it is in the past.
+  // Must be called once, after the mutation's last request. If one of its requests may still reach the backend
+  // (keep_until_expiry() was called), appends an intent that keeps the paths locked until it expires. Returns the
+  // earliest time at which the mutation may report success. If a later writer might not see that lock, this time is the
+  // lock's expiry; otherwise it is in the past.
   Deadline guard_late_requests(Wait wait);
 
  private:
@@ -162,12 +167,13 @@ class IntentLock {
   // require() must have been called before.
   // Errors: lock_conflict at the deadline, or after 30 s.
   Result<void> wait_for_epoch_lease(Deadline deadline);
-  // If finished mutations have left locks in the log of an earlier epoch, releases this lock, waits until those locks
-  // have expired, and appends the intent again.
+  // A finished mutation leaves its lock in the log if one of its requests may still reach the backend, but the log of a
+  // new epoch lacks that lock. If such locks of an earlier epoch have not expired yet, this method releases our lock,
+  // waits for their expiry, and appends our intent again.
   // Errors: as acquire().
   Result<void> finish_deferred_wait(Deadline deadline);
-  // Whether the mutation may return before the expiry of the lock that it has just left in a log in shared memory
-  // (Wait::deferred).
+  // Whether Wait::deferred is safe now. The mutation has just left its lock in a log in shared memory, because one of
+  // its requests may still reach the backend. If the result is true, the mutation may return before that lock expires.
   bool can_defer_wait() const;
   int64_t age_ms() const;
 
@@ -189,8 +195,9 @@ class IntentLock {
   bool has_been_exclusive_ = false;
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
-  // One ID for each backend state that was passed to forbid(), up to a limit. If the lock stays in the log as a shared
-  // lock after the mutation, its intent names these IDs in addition to changed_.
+  // The backend states in which a delayed request of this mutation could take effect (forbid()), as one ID each, up to
+  // a limit. If the mutation leaves a shared lock in the log, that lock's intent names these IDs in addition to
+  // changed_, so that other mutations avoid these states.
   std::vector<ObjectId> forbidden_;
   // The kind of wait that the backend permits. refuse_deferred_wait() sets it to Wait::by_caller.
   Wait backend_wait_ = Wait::deferred;

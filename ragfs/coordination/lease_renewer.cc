@@ -7,9 +7,9 @@ namespace {
 
 constexpr int64_t kRenewerTickMs = 500;
 constexpr int64_t kRecentReadMs = 1'000;
-// The number of ticks of 500 ms between two reads of the epoch record. Even an idle node reads the record, because it
-// must notice a new epoch: otherwise it would still appear to use the old log, which would make the other processes on
-// its host revalidate.
+// The number of ticks of 500 ms between two reads of the epoch record. Even an idle node must read the record and
+// follow a new epoch. Otherwise it would keep signaling that it uses the old log, and the other processes on its host
+// would have to revalidate their hits.
 constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
@@ -103,9 +103,9 @@ void LeaseRenewer::tick() {
   bool is_gone = follower_.lost_epoch() != 0;
   bool is_leased = true;
   bool has_log = false;
-  // Release `session` before the epoch lease is renewed below, because it holds the presence locks, which show the
-  // other processes on this host which log we use. The renewal may start a new session, which would mistake the
-  // presence locks of the old session for those of a process with another log.
+  // `session` is limited to this `if`, so that it is released before the epoch lease is renewed below. A session owns
+  // the presence locks, which show the processes on this host which log we use. If the renewal started a new session
+  // while the old one still existed, we would mistake our old locks for those of a process with another log.
   if (const std::shared_ptr<LogSession> session = follower_.session()) {
     has_log = session->grant.log != nullptr;
     is_gone = is_gone || (has_log && session->grant.log->is_replaced());
@@ -129,9 +129,9 @@ void LeaseRenewer::request_epoch_renewal() {
 Deadline LeaseRenewer::renew_epoch() {
   epochs_.renew_in_background();
   is_renewing_epoch_ = false;
-  // After a change of the epoch, the process must search for writers with another log, and raise its floor. Leave both
-  // to the thread of task_. That thread may still hold the previous epoch's presence locks in tick(), and a search from
-  // here would mistake those locks for another process's.
+  // After a change of the epoch, this process must search its host for writers with another log, and raise its floor.
+  // Wake the thread of task_ to do both, instead of doing them here. That thread may still be in tick() and hold the
+  // locks that show our use of the previous log, and a search from here would mistake them for another process's locks.
   if (follower_.needs_new_floor()) should_catch_up_ = true;
   (void)task_.wake();
   return Deadline::never();
@@ -157,7 +157,8 @@ Deadline LeaseRenewer::poll_ahead() {
   if (session->is_ring) return {};
   const int64_t interval_ns = std::max(session->grant.read_lease_ns / 2, kNsPerMs / 2);
   const Deadline next = Deadline::in_ns(interval_ns);
-  // Poll now unless the read lease lasts until the next poll has been answered. Allow half an interval for the answer.
+  // Skip this poll only if the read lease will still be valid when the next poll has been answered. That poll is sent
+  // in one interval, and its answer is assumed to take half an interval.
   const int64_t needed_until_ns = options_.clock->monotonic_ns() + interval_ns + interval_ns / 2;
   if (session->grant.log != nullptr && !follower_.is_synchronized(needed_until_ns)) {
     poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.poll(*session, 0, Deadline::never()); });

@@ -7,10 +7,10 @@
 namespace ragfs {
 namespace {
 
-// Finds the child of the directory `listing` that one log item may have changed, and adds that child to `children`. The
-// item's `objects` may end with the listings of the changed path's ancestors. A ChainMarker precedes these listings,
-// and says that only one child of each can have changed. Returns false if the item names `listing` before any
-// ChainMarker, because any child may then have changed.
+// `objects` is the list of IDs in one log item. If the item may have changed a single child in `listing`, adds that
+// child to `children`. This is the case if `listing` comes after a ChainMarker in `objects`; the child is then the
+// nearest earlier ID that is not a marker. Returns false if `listing` comes before every ChainMarker, because the item
+// may then have changed any child.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
   if (named == objects.end()) return true;

@@ -30,7 +30,8 @@ namespace ragfs {
 enum class ChainMarker : ObjectId {
   child_may_appear = 4,  // The child may appear as a directory. If it already exists, it stays as it is.
   child_may_change = 6,  // The child may change in any way.
-  // The child is a lock file, which listings do not show. So only the listed directory itself may appear or disappear.
+  // The mutation changes a lock file, which listings do not show, so the names in the listing stay the same. But the
+  // directory itself may appear or disappear, because the lock file may be its only key.
   child_is_unlisted = 8,
 };
 
@@ -48,8 +49,9 @@ class ListingHistory {
 
   // Forgets everything, and starts a new history that is complete for the items after `position`.
   void restart(uint64_t epoch, uint64_t position, const std::vector<LogEntry>& open_intents);
-  // Call this for each item of the log, in order. Also pass the marks of other nodes, because a listing that this node
-  // accepts and gives a new stamp may later be read by those nodes.
+  // Call this for each item of the log, in order. That includes the marks of other processes, although they normally
+  // affect only the process that appended them. If this process ignored such a mark and gave an older listing a new
+  // stamp, the other process could read that listing from a shared provider, and would skip its revalidation.
   void add(const LogEntry& entry);
 
   // Returns the children of `listing` that may have been changed by an open intent or by an item after `position`.

@@ -120,8 +120,9 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
     problems_.grant_startup = grant.startup;
   }
   previous = session_;
-  // If the log was reported lost, start a new session, with an empty view, even if the LogSource returns the same log
-  // again. That can happen if the report came from another Redis server.
+  // Continue the present session only if the grant is unchanged and no request has found the log lost. After such a
+  // loss, start a new session with an empty view even if the LogSource returns the same log again. That can happen if
+  // the failed request went to another Redis server, which does not have the log.
   if (previous != nullptr && !log_is_lost_ && previous->grant.epoch == grant.epoch &&
       previous->grant.log == grant.log && previous->grant.lock_log == grant.lock_log &&
       previous->grant.may_write == grant.may_write) {
@@ -202,8 +203,8 @@ uint64_t LogFollower::next_id() {
 Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                                        Deadline deadline) {
   RAGFS_DCHECK(session.grant.log != nullptr);
-  // A node that does not cache never updates its view, so `after` is always 0 for it. The reply then has `gap` set, and
-  // is short because it has only the open intents.
+  // Ask for the log entries after the view's position. A node that does not cache never updates its view, so it always
+  // asks from position 0. The reply is still short, because the log answers position 0 with only the open intents.
   const Stamp applied = view_.now();
   const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;
   const int64_t sent_ns = clock_.monotonic_ns();
@@ -308,8 +309,9 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
   const int64_t now_ns = clock_.monotonic_ns();
   const MutexLock lock(mutex_);
   if (problems_.log.empty() || &problems_.first() != &problems_.log || floors_raised_ != floors_required_) return;
-  // Remember the difference between the cache entry and the backend only if the epoch lease and the presence lease are
-  // valid, and the epoch is not new. Otherwise a RAGFS writer with another log may have caused the difference.
+  // The difference between the cache entry and the backend may later be reported as an outside change, so remember it
+  // only if no RAGFS writer with another log can have caused it. Such a writer is ruled out while our epoch lease and
+  // presence lease are valid, and no mutation of the previous epoch can still be running.
   const bool has_leases = now_ns < std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
   if (!has_leases || now_ns < epoch_is_new_until_ns_ || differences_.size() == kMaxDifferences) return;
   if (std::ranges::find(differences_, covering, &Difference::covering) != differences_.end()) return;
@@ -370,9 +372,10 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
 void LogFollower::require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
   if (!options_.caches || objects.empty()) return;
   const std::shared_ptr<LogSession> used = session();
-  // Request a new floor instead of appending a mark if every hit is being revalidated, if there is no log, or if the
-  // objects do not fit into one mark. While every hit is revalidated anyway, one later mark for the floor replaces many
-  // single marks, and the caller need not wait for a failing log.
+  // Normally, a mark that names `objects` makes this process revalidate only their cache entries. Ask for a new floor
+  // instead, which affects all entries, if there is no log or the objects do not fit into one mark. Also do so while
+  // every hit is revalidated anyway: one later rise of the floor then replaces many marks, and the caller need not wait
+  // for a failing log.
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
     return require_new_floor(FloorCause::mark_skipped);
   }

@@ -19,8 +19,9 @@
 
 namespace ragfs {
 
-// The state of this node's use of one epoch. A running write holds a reference to its session, so the session's
-// presence lock stays held until the write ends, even if the epoch changes.
+// A session is the state of this node's use of one epoch. It owns the presence locks, which show the other processes on
+// this host which log this node uses. A running write holds a reference to its session, so those locks stay held until
+// the write ends, even if the epoch changes.
 struct LogSession {
   explicit LogSession(LogGrant granted);
 
@@ -231,11 +232,13 @@ class LogFollower {
   // The time at which the latest request that the log has answered was sent. The read lease counts from this time.
   int64_t synchronized_at_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   int64_t presence_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
-  // floors_required_ counts the requests for a new floor, and floors_raised_ counts the requests that are satisfied. No
-  // hit is served while the two differ. A mark satisfies only the requests that were made before the mark was sent.
+  // floors_required_ counts the calls that have asked for a new floor, and floors_raised_ counts how many of them are
+  // satisfied. No hit is served while the two differ. raise_floor() appends a mark to the log, and thereby satisfies
+  // only the calls that were made before it sent that mark.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // The number of the last request for a new floor whose cause was an outside change, as counted by floors_required_.
+  // The value that floors_required_ had after the last outside change asked for a new floor. While it is above
+  // floors_raised_, that change still has to be reported to the other nodes.
   uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;
   // The cause of the oldest request for a new floor that is not satisfied yet.
   FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;
@@ -246,8 +249,8 @@ class LogFollower {
   int64_t foreign_user_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
-  // The status that was last passed to CoordinatorOptions::on_change. Only its counters are kept up to date between
-  // those calls.
+  // The status that was last passed to CoordinatorOptions::on_change. It also stores the counters, such as `polls` and
+  // `gaps`, which are always up to date.
   CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);
   bool reporting_ RAGFS_GUARDED_BY(mutex_) = false;
 };

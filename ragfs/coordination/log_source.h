@@ -49,9 +49,9 @@ struct LogGrant {
   // The full length of the read lease, for which a reader may serve hits after a poll of Redis. The Coordinator
   // shortens it to allow for clock drift.
   int64_t read_lease_ns = 0;
-  // The end of the epoch lease on boot_clock(), already shortened to allow for clock drift. A missing epoch record
-  // grants no lease, so the value is then the time just before the read request. It is INT64_MAX for the kinds of
-  // backend that never have an epoch record.
+  // The time on boot_clock() until which this grant may be used (the end of the epoch lease), already shortened to
+  // allow for clock drift. If the backend's epoch record is missing, the grant has no lease, and this time is already
+  // in the past. It is INT64_MAX for the kinds of backend that never have an epoch record.
   int64_t valid_until_ns = INT64_MAX;
   std::string reason;                         // If there is no log: why every hit is revalidated, and the remedy.
   StartupPhase startup = StartupPhase::none;  // Set if the log is missing only because of a normal start-up.

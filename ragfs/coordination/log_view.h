@@ -55,9 +55,9 @@ class LogView {
   bool changed_twice_since(ObjectId object, uint64_t position) const noexcept {
     return last_changes_[object / 2 % kLastChanges].previous.load(std::memory_order_acquire) > position;
   }
-  // The position at which the view last skipped log entries (a gap), or that of the last mark that another node has
-  // appended, whichever is later. Another node may have to revalidate the cache entries with a lower stamp, even if
-  // check() accepts them in this node.
+  // Another node may have to revalidate a cache entry whose stamp is below this position, even if check() accepts the
+  // entry in this node. The position is that of the last mark of another node. If the view has skipped log entries
+  // since then (a gap), it is the position of that gap, because the skipped entries may include such a mark.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
   // True if the view has applied every log entry after `stamp`, and none of them has changed the record of `object`.
   // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
@@ -76,10 +76,10 @@ class LogView {
   // is not newer than the view. If the reply reports missed entries (a gap), the floor is raised first, and the open
   // intents are replaced afterwards. A mark of another node affects check() only if it reports an outside change.
   void apply(const LogReply& reply);
-  // Declares that this node is about to append the mark `id`. Call forget_mark() after the append. When apply() finds
-  // the mark, the older cache entries of the mark's objects need revalidation; with `raises_floor`, all older entries
-  // do. The mark is declared in advance because it may arrive in the reply to another thread's request, and it must
-  // take effect before now() returns its position.
+  // Declares that this node is about to append the mark `id`, so that apply() recognizes the mark as its own. From that
+  // mark on, the older cache entries of the mark's objects need revalidation; with `raises_floor`, all older entries
+  // do. Call this before the append, because another thread's request may fetch the mark first, and the mark must take
+  // effect before any fill gets a stamp at its position. Call forget_mark() after the append.
   void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
   void forget_mark(uint64_t id) { own_marks_.erase(id); }
 
@@ -133,8 +133,8 @@ class LogView {
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
-  // For each of the two kinds of object (files and listings; subtrees), the lowest stamp position that is valid for all
-  // objects of that kind.
+  // A cache entry whose stamp is at or above this position is valid without a look at records_. There is one position
+  // for files and listings, and one for subtrees. It is kNoPosition while an open intent names an object of that kind.
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};
 
   std::atomic<uint64_t> last_gap_{kNoPosition};

@@ -99,8 +99,9 @@ Result<std::unique_ptr<MutationAnnouncer::IntentState>> MutationAnnouncer::begin
 Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
   for (const LogSession* failed = nullptr;; failed = intent.session.get()) {
-    // Accept an epoch lease that has ended recently, because commit() checks the epoch again with a valid lease. This
-    // saves a request per write if the epoch record is missing, because a missing record grants no lease.
+    // For the intent, it is enough that the epoch lease was valid within the last kLeaseMs, because commit() checks the
+    // epoch again with a valid lease. This matters if the backend has no epoch record: every lease then ends at once,
+    // so each write would otherwise need one more read of the record.
     const int64_t recently_ns = options_.clock->monotonic_ns() - kLeaseMs * kNsPerMs;
     auto session = epochs_.session_for_write(recently_ns, failed, deadline);
     if (!session) return not_announced(session.error());
@@ -212,9 +213,10 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   const bool was_open = is_same_epoch && reply.intent_was_open;
   const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
-  // The writer must wait for one read lease, until all readers know of the change. If the intent named all objects and
-  // stayed open, readers that saw it have been bypassing the cache, so the wait counts from the intent. Otherwise
-  // readers must see the commit itself, so the wait starts again now.
+  // Every reader polls the log within one read lease, so the writer must wait that long before it returns. Normally the
+  // wait counts from the intent, because a reader that has seen the open intent no longer serves the old cache entries.
+  // If the intent lacked some of the objects or was no longer open, readers must see the commit itself, so the wait
+  // starts again now.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
   return Appended{{{session.grant.epoch, reply.head}, may_store && may_land_for_ms <= 0},
                   waits_again ? after_read_lease(session) : intent.seen_by_all};

@@ -24,10 +24,12 @@ class OutsideChangeHistory {
     if (now_ns < std::max(last_change_ns_, repeating_until_ns_.load()) + kRepeatingNs) prolong();
     last_change_ns_ = now_ns;
   }
-  // Makes is_repeating() true for the next hour. Call this for a further change that is not reported in the log.
+  // Makes is_repeating() true for the next hour. Call this directly if this process suspects that another program keeps
+  // writing, whether or not the log reports that.
   void prolong() { repeating_until_ns_ = clock_.monotonic_ns() + kRepeatingNs; }
-  // Whether another program seems to keep writing. A change makes this true for an hour if it comes within an hour of
-  // the previous change, or within an hour after is_repeating() was last true.
+  // Whether another program seems to keep writing. A second outside change within an hour of the first makes this true
+  // for an hour. After that, a single change is enough to start the hour again, until the result has been false for a
+  // whole hour.
   bool is_repeating() const noexcept {
     const int64_t until_ns = repeating_until_ns_;
     return until_ns != INT64_MIN && clock_.monotonic_ns() < until_ns;

@@ -28,9 +28,9 @@ void Ring::append(const LogEntry& entry) {
 bool Ring::expire(size_t index) {
   const std::optional<LogEntry> expiry = read_slot(index, LogEntryKind::expiry);
   if (!expiry) return false;
-  // Set the intent's expiry time to the past before appending the expiry entry to the log. If this process is killed
-  // before it frees the intent's slot, the next process then expires the slot too, and does not consider the intent
-  // open.
+  // Set the intent's expiry time to the past first. This process may be killed after it has appended the expiry entry
+  // to the log, but before it has freed the intent's slot. The next process then finds the slot overdue and frees it,
+  // instead of treating an intent as open that the log has already reported as expired.
   slots[index].expires_ns.store(INT64_MIN);
   append(*expiry);
   slots[index].id.store(0);

@@ -11,13 +11,15 @@ namespace {
 // A write can take effect at most this long after it was sent, because S3 rejects a request with an older signature.
 constexpr int64_t kMaxWriteDelayNs = 15 * 60 * kNsPerSec;
 
-// Returns how many of the leading `objects` a write changes directly: the written paths, and the listings that show
-// them. The remaining objects are the listings further up (see the "chain" in listing_history.h).
+// `objects` is the list of IDs in the intent of a write. It starts with the written paths and the listings of their
+// parents, which the write changes directly. A ChainMarker and the listings of higher ancestors may follow
+// (listing_history.h). Returns the length of the first part.
 size_t end_of_direct_objects(std::span<const ObjectId> objects) {
   const auto marker = std::ranges::find_if(objects, is_chain_marker);
   const auto index = static_cast<size_t>(marker - objects.begin());
-  // If the first marker is `child_may_change`, the listing right after it may be that of the written path's parent. The
-  // write then changes that listing directly, so include it too.
+  // If the written path may be a directory, such as /a/d, the order is: listing /a/d, child_may_change, listing /a. The
+  // write changes listing /a directly, although it follows the marker. To cover that case, always count the first ID
+  // after this kind of marker too.
   if (marker != objects.end() && ChainMarker{*marker} == ChainMarker::child_may_change) return index + 2;
   return index;
 }

@@ -119,8 +119,8 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
   if (entry.kind == PathLockKind::subtree) {
     blocker = predecessor(entry.chain.back());
   } else {
-    // An exact request prefers to wait for the latest of the earlier exact requests for its path. That request is
-    // granted after the others, so the waiter has to be checked again less often.
+    // If several earlier exact requests for this path are queued, an exact request waits for the last of them. That one
+    // is granted after the others, so the waiter need not be checked again at each of their releases.
     blocker = entry.kind == PathLockKind::exact ? predecessor(entry.at) : earlier_front(own->exact, ticket);
     if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = earlier_front(own->shared, ticket);
     if (blocker == nullptr) blocker = earlier_front(own->subtree, ticket);

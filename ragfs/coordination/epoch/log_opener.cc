@@ -15,8 +15,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
-// How long a process remembers why it could not use a log, for its status message. While the processes keep alternating
-// between having no log and trying a new log, that cause probably still applies.
+// How long a process remembers why it could not use a log, in order to show that cause in its status. The time is long
+// because the processes may alternate between trying a new log and having none, probably always for the same cause.
 constexpr int64_t kKeepCauseNs = 600 * kNsPerSec;
 
 // Tests the log by appending an empty mark. A poll would not be enough, because a Redis server that is out of memory,
@@ -117,8 +117,9 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
 }
 
 Result<void> LogOpener::test_redis(Deadline deadline) {
-  // Open the log even if it is already open. Opening sends a poll, which is repeated on a new connection if the server
-  // has closed the pooled connection. An append must not be repeated, so it would fail in that case.
+  // Open the log even if it is already open, in order to get a working connection for the append below. The server may
+  // have closed the pooled connection. The poll that opening sends is then repeated on a new connection, whereas an
+  // append must not be repeated and would fail.
   RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<InvalidationLog> log, options_.open_redis(redis_.id, deadline));
   // Keep the log object that was opened first, because every LogGrant of an epoch must point to the same object.
   if (redis_.log == nullptr) redis_.log = std::move(log);
@@ -171,8 +172,9 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
 bool LogOpener::is_foreign(const EpochRecord& record) const {
   if (record.tree_hash != options_.tree.tree_hash) return true;
   if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
-  // The record has the ID of a log other than this host's log in shared memory. With LogKind::host, that log is another
-  // host's. Otherwise it may be a Redis log, which is certainly foreign only if this process has no Redis.
+  // `record.log_id` is not the ID of this host's log in shared memory. With LogKind::host, it is therefore the ID of
+  // another host's log. Otherwise it may be the ID of a Redis log, which this process certainly cannot share only if it
+  // has no Redis configured.
   return record.log == LogKind::host || !options_.open_redis;
 }
 

@@ -46,18 +46,18 @@ constexpr int kMaxSwapsPerAcquire = 16;
 constexpr int64_t kPendingPollNs = 250 * kNsPerMs;
 
 constexpr uint32_t kMaxFailures = 6;
-// Once a log has lasted this many seconds, the epoch record's count of abandoned logs (EpochRecord::failures) is
-// treated as 0.
+// EpochRecord::failures counts the logs that were given up in quick succession. If the present log has lasted for this
+// many seconds, that count starts again from 0.
 constexpr int64_t kStableLogS = 600;
-// For this long after a write, a process counts as a writer. Also, for this long after it has seen a challenge (a flag
-// in the epoch record that asks whether the log is still used), it expects further challenges, and reads the record
-// more often.
+// How long an event counts as recent. A process counts as a writer for this long after its last write. It also reads
+// the epoch record more often for this long after it has seen the record's flag `challenged`, so that it can answer the
+// next challenge in time.
 constexpr int64_t kRecentNs = 300 * kNsPerSec;
 
-// How long other processes have to object before a process starts a new epoch with its own log. That process has first
-// written one of two things to the epoch record: a challenge, which asks whether the present log is still used, or a
-// claim, which proposes a log. The others read the record twice a second. Each wait plus the activation of the new
-// epoch takes less than 10 s.
+// Before a process starts a new epoch with its own log, it announces that in the epoch record, and gives the other
+// processes time to object. They read the record twice a second. The first wait follows a challenge, which asks whether
+// the present log is still used. The second follows a claim, which proposes a log while the record names none. Either
+// wait plus the activation of the new epoch takes less than 10 s.
 constexpr int64_t kChallengeWaitNs = 3'750 * kNsPerMs;
 constexpr int64_t kClaimWaitNs = 4'750 * kNsPerMs;
 // How long a process waits for objections to its proposed log (its claim) if its Redis was down. This wait is shorter,
@@ -81,9 +81,10 @@ bool name_same_log(const EpochRecord& a, const EpochRecord& b) {
   return a.tree_hash == b.tree_hash && a.log_id == b.log_id;
 }
 
-// Returns a copy of `record` for a change within the same epoch. It increments the time, so that the new record never
-// has the bytes, and thus the version, of an earlier record. Otherwise, if a challenge were cleared and set again
-// between two reads by one node, that node would conclude that the challenge had not been answered.
+// Returns a copy of `record` for a change within the same epoch. The copy's time is incremented, so that its bytes, and
+// thus its version, differ from those of every earlier record. Suppose that a node sets `challenged`, a user of the log
+// clears it, and a third node sets it again. With equal bytes, the first node could miss the answer, and replace a log
+// that is in use.
 EpochRecord amended(EpochRecord record) {
   ++record.changed_at_unix_s;
   return record;
@@ -137,7 +138,8 @@ class RecordLogSource final : public LogSource {
  private:
   // The result of the last read of the epoch record.
   struct Observation {
-    // The epoch record's version. If the backend denied the read, this says that the record is missing.
+    // The epoch record's version. If the backend has denied the read, `version.exists` is false, as for a missing
+    // record.
     EpochVersion version;
     std::optional<EpochRecord> record;  // nullopt if the record is missing, is damaged or has another format version.
     std::optional<Error> denial;        // Set if the backend has denied the read.
@@ -179,9 +181,9 @@ class RecordLogSource final : public LogSource {
                     outer, kEffect));
   }
 
-  // Reads the record. If the backend is normally fast, a background read is given up after kRepeatReadAfterMs and sent
-  // again. Even a fast backend takes seconds for a few requests, and a new request is then answered sooner than the
-  // slow request.
+  // Reads the epoch record. If the previous read was fast, a background read is given up after kRepeatReadAfterMs and
+  // sent again. Even a fast backend occasionally takes seconds to answer, and a new request is then usually answered
+  // sooner than the slow one.
   Result<void> read_record_promptly(LogNeed need, Deadline deadline) {
     if (need == LogNeed::background && was_read_prompt_) {
       const Deadline repeat_at = Deadline::in_ms(kRepeatReadAfterMs);
@@ -307,8 +309,8 @@ class RecordLogSource final : public LogSource {
   // Returns the record to create if the backend has none.
   EpochRecord propose_first(Deadline deadline) {
     EpochRecord first = new_record(/*failures=*/0);
-    // If this node has seen a record before, that record was deleted, and leases on it may still be running. The new
-    // record must then start as pending.
+    // If this node has seen an epoch record before, that record was deleted, and other nodes may still rely on it until
+    // their leases end. The new record then starts as pending, which forbids writes until those leases have ended.
     first.pending = has_seen_record_;
     logs_.name_own_log(first, deadline);
     return first;
@@ -334,23 +336,26 @@ class RecordLogSource final : public LogSource {
 
     own_log_failed_ = logs_.is_redis_down(current);
     if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
-    // Increment the epoch record's count of abandoned logs (`failures`), except in two cases. A lost log, as after a
-    // restart of Redis, does not show that the writers disagree. A short-lived command exits soon, so the next writer
-    // can simply replace the command's log.
+    // `failures` counts how often the writers have recently replaced each other's logs; if they keep doing so, the
+    // record names no log (see below). Do not count this replacement if the log was lost, as after a restart of Redis,
+    // because that is no disagreement between writers. Do not count it for a short-lived command either, because the
+    // command exits soon, and the next writer can simply replace its log.
     EpochRecord next = new_record(is_lost || options_.is_short_lived ? failures : std::min(failures + 1, kMaxFailures));
-    // Name this node's own log only if there was no earlier failure, or if the previous log was lost. After a second
-    // failure, the writers probably cannot use each other's logs, so the new record names no log.
+    // Name this node's own log in the new record if the previous log was lost, or if no log was replaced recently
+    // (`failures` is 0). Otherwise the writers probably cannot use each other's logs and would keep replacing them, so
+    // the new record names no log. It also names none if this node's Redis is down.
     if ((failures == 0 || is_lost) && !own_log_failed_) logs_.name_own_log(next, deadline);
     return next;
   }
 
-  // Replaces a log that this reader cannot use, if no other process needs that log. First sets `challenged` in the
-  // epoch record, and proposes the reader's own log if no process clears that flag. This does not increment the
-  // record's `failures`, because it is normal: after every restart of a container, the record still names the
-  // shared-memory log of the old container.
+  // Replaces a log that this reader cannot use, if no other process needs that log. First sets the flag `challenged` in
+  // the epoch record, and proposes the reader's own log if no user of the old log clears that flag. The replacement is
+  // not counted in EpochRecord::failures, because it is normal: after every restart of a container, the record still
+  // names the shared-memory log of the old container.
   std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A process without a Redis setting does not try to replace a Redis log, because the users of that log may only be
-    // idle. It does try if it has used a log before, because those users have then replaced its log.
+    // A process without a Redis setting normally leaves a Redis log in place, because the users of that log may only be
+    // idle. The exception is a process that has had a working log before. The users of Redis have displaced that log,
+    // so the process asks whether they still need theirs.
     const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
     if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
     if (current.challenged) {
@@ -367,9 +372,9 @@ class RecordLogSource final : public LogSource {
   // is still used (`challenged`), answers by clearing the flag. Proposes a new epoch if this process's configured read
   // lease differs from the record's.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // If `challenged` is set while the epoch record names this host's log in shared memory, another host needs a log
-    // too. If this process has a Redis, it leaves the flag set instead of objecting, and later proposes the Redis log,
-    // which hosts can share.
+    // Another host has asked whether our log is still used (`challenged`), because it cannot reach this log in our
+    // host's shared memory. If this process has a Redis, it does not answer by clearing the flag. Instead, it later
+    // proposes the Redis log, which both hosts can use.
     if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
     }
@@ -378,8 +383,8 @@ class RecordLogSource final : public LogSource {
       next.challenged = false;
       return next;
     }
-    // A node compares its read lease with the record's only once. Otherwise, nodes with different settings would keep
-    // replacing each other's epochs.
+    // Start a new epoch if our configured read lease differs from the one in the epoch record, but check that only
+    // once. Otherwise, nodes with different settings would keep replacing each other's epochs.
     const bool changes_lease = current.log == LogKind::redis && !std::exchange(has_compared_read_lease_, true) &&
                                current.read_lease_ms != options_.read_lease_ms;
     return changes_lease ? propose_own_log(failures, deadline) : std::nullopt;
@@ -401,9 +406,10 @@ class RecordLogSource final : public LogSource {
     }
     if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
     const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
-    // A writer stores its proposal of a log (its claim) if the epoch record has a different proposal. During the write
-    // that first tests the log, it stores the proposal even if the record already has it. Other processes thus see that
-    // short-lived commands with this log still run.
+    // A writer proposes its own log by storing that log's ID in the epoch record (a claim). The background thread does
+    // so only if the record holds a different claim. A write gets here only once, and stores the claim even if the
+    // record already holds it. The record's new version then shows other processes that a writer still wants this log,
+    // even if each such writer is a short-lived command.
     if (is_writer() && (!is_own || !is_background)) {
       if (is_background && !is_unchanged_for(kRetryClaimNs)) return std::nullopt;
       has_amended_ = true;

@@ -22,18 +22,18 @@ enum class Role : uint8_t { caching, writing };
 constexpr int kTagBits = 28;
 constexpr off_t kTagCount = off_t{1} << kTagBits;
 
-// Returns the start of the range of bytes that processes lock to show that they cache or write (`role`) a tree. Each
-// process locks the byte at this offset plus its tag, a number that identifies its log. From the highest bits to the
-// lowest, an offset consists of 32 bits of the identity hash, `below`, the role and the tag. `below` is true if the
-// node's own tree lies within the tree of `identity_hash`.
+// A process shows that it caches or writes (`role`) a tree by locking one byte of a directory. This function returns
+// the start of the range for that tree and role. The process locks the byte at this offset plus its tag, a number that
+// identifies its log. A process also locks a byte for each tree that encloses its own, and sets `below` for those.
+// From the highest bits to the lowest, an offset consists of 32 bits of `identity_hash`, `below`, the role and the tag.
 off_t first_offset(uint64_t identity_hash, Role role, bool below) {
   const uint64_t key = (identity_hash & UINT32_MAX) << 2 | (below ? 2U : 0U) | static_cast<uint64_t>(role);
   return static_cast<off_t>(key << kTagBits);
 }
 
 // Whether another descriptor holds a lock in the range. The query uses F_WRLCK, because the kernel then reports read
-// locks as conflicts. Another program's lock on the whole directory also yields true: the kernel reports only one
-// conflicting lock, so that lock could hide the byte of a node.
+// locks as conflicts. The result is also true if an unrelated program has locked the whole directory. The kernel
+// reports only one conflicting lock, so we cannot tell whether a RAGFS process has locked a byte too.
 bool is_locked(int fd, off_t start, off_t length) {
   struct flock range = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = start, .l_len = length};
   return length > 0 && (::fcntl(fd, F_OFD_GETLK, &range) != 0 || range.l_type != F_UNLCK);
@@ -162,10 +162,10 @@ class PresenceLocks final : public Presence {
     return {};
   }
 
-  // Whether a foreign node holds the lock `role`. These nodes are foreign:
-  // - any node of an enclosing tree;
-  // - a node of this tree with another tag, whose lock is any byte of the range except the byte for tag_;
-  // - any node of a tree within this one.
+  // Whether a process that uses our data with another log (a foreign node) holds the lock `role`. These are foreign:
+  // - any node of a tree that encloses ours, or that lies within ours;
+  // - a node of our own tree whose tag, the number that identifies its log, differs from tag_. To find one, test the
+  //   whole range except the byte for tag_.
   bool finds_foreign(Role role) const RAGFS_REQUIRES(mutex_) {
     for (const Site& site : sites_) {
       const int fd = site.fd.get();

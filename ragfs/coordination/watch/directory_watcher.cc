@@ -179,9 +179,10 @@ class DirectoryWatcher::Impl {
     });
   }
 
-  // If many changes are deferred, replaces all those below a directory that a mutation is changing (busy_directory) by
-  // one `directory_attributes` change of that directory. The new change need not say that directories have moved,
-  // because on_change has already seen each original change once.
+  // Limits the number of changes that on_change has deferred. If there are many, all those below a directory that a
+  // mutation is changing (busy_directory) are replaced by one change of that directory. Its kind is
+  // `directory_attributes`, which does not report a move. That suffices, because on_change has already seen each
+  // original change once, including any move.
   void merge_deferred() {
     if (changes_.size() <= kMaxUnmergedChanges || !handlers_.busy_directory) return;
     ChangeSet merged;
@@ -247,9 +248,9 @@ class DirectoryWatcher::Impl {
       {
         const MutexLock lock(mutex_);
         answered_ = requests;
-        // After a timeout, try_catch_up() stops waiting for this thread. Let it wait again once an iteration that
-        // catch_up() has requested was fast. Only such an iteration always accesses the disk, and thus shows whether
-        // the disk is fast again.
+        // is_overdue_ is set after a timeout, and keeps try_catch_up() from waiting for this thread. Clear it once the
+        // disk is fast again. Judge that only by an iteration that catch_up() has requested, because other iterations
+        // may not access the disk at all.
         if (is_requested && !slow_at.expired()) is_overdue_ = false;
       }
       round_ended_.notify_all();

@@ -45,9 +45,9 @@ struct WatchHandlers {
   // recursive removal. If many changes are deferred, the watcher replaces all changes below that directory by one
   // `directory_attributes` change.
   std::function<std::optional<Path>(PathView path)> busy_directory = {};
-  // Optional, and called from any thread. Returns the node's position in the invalidation log, or 0 if it is unknown.
-  // While the position is unchanged and not 0, on_change would defer the same changes again, so catch_up() does not
-  // wait for them.
+  // Optional, and called from any thread. Returns this process's position in the invalidation log, or 0 if it is
+  // unknown. on_change defers a change until the intent of a mutation has ended, which moves that position. While the
+  // position is unchanged and not 0, catch_up() therefore does not wait for another delivery of the deferred changes.
   std::function<uint64_t()> log_position = {};
 };
 

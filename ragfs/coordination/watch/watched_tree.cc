@@ -31,8 +31,8 @@ bool is_temp_file_name(std::string_view name) {
   });
 }
 
-// Adds `file` to `files`, where it stays until its next inotify event. That event may never come, so the set is cleared
-// when it is full. Forgetting a file costs at most one cache miss.
+// Remembers in `files` that a further inotify event is expected for `file`, such as its close after a rename. That
+// event may never come, so the set is cleared when it is full. Forgetting a file costs at most one cache miss.
 template <typename T>
 void await_next_event(std::set<T>& files, const T& file) {
   constexpr size_t kMaxFiles = 1024;
@@ -182,9 +182,9 @@ WatchHandlers::Change WatchedTree::change_of_file(const Path& path, const inotif
     return Change::renamed_into_place;
   }
   if ((event.mask & IN_CLOSE_WRITE) == 0) return Change::file;
-  // RAGFS closes a file after it has renamed the file into place. Report such a close event as that rename. The event
-  // cannot be dropped, because the kernel merges consecutive equal events, so it may also stand for a close by another
-  // program.
+  // RAGFS writes a temporary file, renames it into place, and then closes it. Report that close as `renamed_into_place`
+  // once more, because `closed` would suggest a write through mmap(). Do not drop the event: the kernel merges
+  // consecutive equal events, so it may also stand for a close by another program.
   return awaited_close ? Change::renamed_into_place : Change::closed;
 }
 

@@ -8,8 +8,8 @@
 namespace ragfs {
 namespace {
 
-// How long a lock file is checked for a token that a delayed request may write. A mutation keeps its IntentLock for the
-// same time after a request that may still be applied.
+// After a request with an unknown outcome, a lock file is checked for this long, in case the request still writes its
+// token. IntentLock::kExpiryMs allows the same time for a delayed request.
 constexpr int64_t kWatchDurationMs = 12'000;
 constexpr int64_t kWatchIntervalMs = 500;
 

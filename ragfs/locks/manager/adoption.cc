@@ -37,9 +37,9 @@ Result<std::optional<LockStore::Requests>> adopt_or_wait(
   while (!gives_up(locks) && !deadline.expired() && !is_interrupted()) {
     const LockOutcome found = store.find_holder(locks);
     RAGFS_RETURN_IF_ERROR(found);
-    // Try to take over (adopt) the tokens after find_holder() has looked for their holder, not before. A token may
-    // expire, or its holder may offer it for adoption again, just before find_holder() reads it. Only an attempt after
-    // that read is sure to see that change too.
+    // Call adopt() after find_holder(), not before it. A token may expire, or its holder may offer it again, just
+    // before find_holder() reads it. An earlier adopt() would have failed, and if find_holder() then found no holder,
+    // the loop would end without the tokens, although they can now be taken over.
     adopted = store.adopt(handoff);
     if (!adopted || *adopted || !*found) return adopted;
 

@@ -1,5 +1,5 @@
-// adopt_or_wait(): adopts a handoff, and waits if it is unknown whether the process that holds the locks is still
-// alive.
+// adopt_or_wait(): takes over (adopts) a lock set that was handed off. If another process has its tokens, and may or
+// may not be alive, the function waits until that is known.
 //
 // If an adoption fails, OpenViking tries once to acquire the locks without waiting, and gives up the job if that fails
 // too. The token of a dead process would therefore make it lose the job. To avoid that, an adoption waits for such a

@@ -77,9 +77,9 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
   LockOutcome created;
   const auto is_cached = [&](const LockTarget& target) { return io_.is_cached(target.file); };
   if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
-    // All writers of these mounts use the invalidation log, so `refresh` can revalidate the locked files' cache entries
-    // while the lock files are still being created. But require_revalidation() must come first: if it ran later, it
-    // would also invalidate the LockFileCache's entries for our new tokens.
+    // Every writer of these mounts uses the invalidation log, so `refresh` may revalidate the locked files before we
+    // hold the lock, in parallel with the creation of the lock files. Only require_revalidation() must run before that
+    // creation, because it would otherwise also invalidate what the LockFileCache has learned about our new tokens.
     refresh->require_revalidation();
     run_lock_steps(2, threads, [&](size_t step) {
       if (step == 0) created = create_all(targets, owner, threads, references);
@@ -350,15 +350,15 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
 LockStatus FileLockStore::confirm(File& file, Written written) {
   RAGFS_PAUSE_POINT("lock_files.renewed");
   // If our token was stale or missing for a time (a gap), another process may have taken a conflicting lock, so search
-  // again. Because of how OpenViking's own module locks, the search is necessary even in these two cases:
-  // - Our token was unchanged. That module can take a conflicting lock without removing a stale token.
-  // - A second lock file beside the removed directory (a guard) held the lock. That module does not read such files for
-  //   ancestors, so it can lock a path below ours.
+  // again. No shortcut is safe, because that process may run OpenViking's own module:
+  // - An unchanged token proves nothing, because that module can take a conflicting lock and leave our stale token.
+  // - Nor does the second lock file (the guard) that held our lock while its directory was removed. That module does
+  //   not read the guards of a path's ancestors, so it can lock a path below ours.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
-    // Log a change of the lock file before searching for conflicts. On MinIO, a renewal creates the file again if
-    // another process has just removed it as stale, and a process that has seen the file absent would keep assuming
-    // that it is absent (KnownLockFiles). A file that restore() has created is already in the invalidation log.
+    // First record in the invalidation log that the lock file exists, unless restore() has created and thus logged it.
+    // Another process may have removed the stale file, and cached its absence (KnownLockFiles). On MinIO, our renewal
+    // then creates the file again, and that process would keep overlooking our lock.
     const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
     // If the search for conflicts fails with an error, give up the lock, just as after a conflict.
     if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {
@@ -381,8 +381,8 @@ void FileLockStore::renew_all(const Cancellation& stop) {
     if (stop.is_requested()) return;
     const auto renew_file = [this, file] {
       const Exclusive exclusive(*this, *file);
-      // End the renewal early at shutdown, or if an interrupted thread needs the file. The InterruptScope ends a wait
-      // for the backend's server. At shutdown, the cancellation also ends the retries of LockFileIo::replace().
+      // Give up the renewal at shutdown, or if a thread whose call was interrupted waits for this lock file. This scope
+      // ends a wait for the backend's server. At shutdown, the cancellation also ends LockFileIo::replace()'s retries.
       const InterruptScope scope([&] { return renewals_.stopping() || file->access == File::Access::urgently_wanted; });
       const Result<LockStatus> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
       if (held == LockStatus::held) finish_parking(*file);  // after an error, the next renew_all() tries again

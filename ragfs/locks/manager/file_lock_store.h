@@ -89,12 +89,12 @@ class FileLockStore final : public LockStore {
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
-  // Keeps this store's locks valid while the directory that contains their files is removed or renamed.
+  // Keeps this object's locks valid while the directory that contains their lock files is removed or renamed.
   //
-  // The lock files inside the directory disappear with it; they are then "displaced". They are not renewed while this
-  // object exists, because a renewal could create such a file again. Afterwards, a renewal restores each displaced file
-  // whose directory exists. Until the lock file of the removed directory itself is restored, a "guard" holds that lock:
-  // a sidecar, which is outside the directory.
+  // Those lock files disappear with the directory, and are then called "displaced". They are not renewed while the
+  // Removal exists, because a renewal could create them again. Afterwards, a renewal restores each file whose directory
+  // exists. The lock on the removed directory itself is meanwhile held by a "guard": a second lock file, which is in
+  // the parent of that directory.
   class Removal {
    public:
     Removal() = default;
@@ -226,9 +226,9 @@ class FileLockStore final : public LockStore {
   // Takes over a handed-off lock: replaces the token `found` with one that has the same owner ID and a suffix that
   // names this process. Returns `lost` if the file no longer holds `found`.
   Result<LockStatus> take_over(File& file, const LockToken& found);
-  // Counts one reference to `file` as waiting for a new holder (parked), and offers the token to other processes by
-  // removing the suffix that names this process. A token that this process has itself taken over keeps that suffix
-  // while another job of this process still uses it.
+  // Hands off one lock that uses `file`: counts its reference as waiting for a new holder (parked). Also offers the
+  // token to other processes, by removing the suffix that names this process. The suffix stays if this process got the
+  // token through an earlier handoff and another of its jobs still uses it, because that job would lose the lock.
   Parked park_reference(File& file);
   // Completes a handoff once no job of this process uses `file`: removes the suffix that names this process from the
   // token, so that another process can take it over. park_reference() leaves that suffix if the token is still in use

@@ -59,9 +59,10 @@ class HeldLockFile {
   // --- Events ---
 
   // Records the first token: the one that is about to be written to a new lock file, or the one that was read from a
-  // file that this process is taking over. If FileLockStore::create() then finds a leftover file of the same owner and
-  // takes it over, it does not call this again. That leftover token may have expired, but the acquisition searches for
-  // conflicts anyway.
+  // file that this process is taking over.
+  // FileLockStore::create() may then find that an earlier run of the same job has left the file behind, and reuse it
+  // without calling this method again. has_gap() thus misses an expiry of that older token. This is harmless, because
+  // every acquisition searches for conflicts after it has written its tokens.
   void on_first_token(LockToken token);
   // Records that this process is taking over the lock file from a dead holder: that holder has exited, or its token has
   // expired.
@@ -111,7 +112,7 @@ class HeldLockFile {
   // The time at which this process took over the lock file from a dead holder, or 0 if it did not.
   int64_t inherited_ns() const { return inherited_ns_; }
 
-  // --- References: one for each grant or guarded file that uses the file ---
+  // --- References: one for each granted lock request that uses this file, and for each file that it guards ---
 
   // Call begin_reference() before the token is written for a new reference, and end_reference() afterwards. The first
   // call makes needs_tree_token() include the new reference, so that the written token has the right kind. The second

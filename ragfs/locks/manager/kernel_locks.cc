@@ -22,10 +22,10 @@ constexpr off_t kRangeBytes = off_t{1} << 60;
 constexpr off_t kFirstProcessByte = 5 * kRangeBytes;
 constexpr off_t kFirstSubstituteByte = 6 * kRangeBytes;
 
-// On a full disk, a path lock consists of byte locks (a Substitute) instead of a lock file. Each locked byte states a
-// fact about a path (PathByte): the path is locked, is locked as a tree, or has a lock below it. The fact and the path
-// are hashed to a range of bytes, called a slot. The position of the locked byte within the slot encodes the time of
-// the last renewal, in seconds.
+// On a full disk, a path lock consists of locks on single bytes of the root directory (a Substitute) instead of a lock
+// file. Each locked byte states one fact (PathByte): a path is locked, is locked as a tree, or has a lock below it. The
+// hash of the path and the fact selects a range of this many bytes, called a slot. The offset of the locked byte within
+// its slot encodes the time of the last renewal, in seconds.
 constexpr off_t kSlotBytes = off_t{1} << 33;
 enum class PathByte : char { locked = 'E', tree_locked = 'T', has_lock_below = 'B' };
 
@@ -116,9 +116,9 @@ bool KernelLocks::is_renewed(off_t slot, int64_t expire_ms) const {
   return find(slot + oldest, kSlotBytes - oldest) == Found::ours;
 }
 
-// Whether another process may hold a path lock as byte locks on the root directory (a Substitute). Such locks count
-// only while the directory's change time is recent; Substitute::take() updates it. A user with only read permission can
-// lock these bytes too, but cannot update that time, and so cannot keep blocking writers.
+// Whether another process may hold a path lock as byte locks on the root directory (a Substitute). Any user who can
+// read the directory can lock these bytes, and could thus block writers forever. The locks therefore count only while
+// the directory's change time is recent. Substitute::take() updates that time, which such a user cannot do.
 bool KernelLocks::has_valid_substitutes(int64_t expire_ms) const {
   if (find(kFirstSubstituteByte, kRangeBytes) == Found::none) return false;
   struct stat status = {};

@@ -173,9 +173,9 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
     }
   }
   const auto info = location->backend->stat(ctx, location->within());
-  // stat() follows links, and backends have no lstat(). The path may be a link if it is aliased, or if stat() failed,
-  // as it does for a link that loops or leaves the mount. The last component is a link if the parent resolves, but the
-  // path does not resolve to the same name in that parent. A dangling link counts as missing.
+  // Find out whether the path is a symbolic link, although backends have no lstat(). It can be one only if stat()
+  // reports an alias, or fails as for a link that loops or leaves the mount. It is one if its parent resolves, but the
+  // path itself does not resolve to the same name in that parent. A dangling link counts as missing.
   if (!follow_link && location->backend->traits().may_have_aliases() &&
       (info ? info->flags.aliased : !is_absence(info.error().code))) {
     const auto parent = location->backend->resolve(ctx, location->within().parent());
@@ -475,9 +475,9 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
   }
   if (LockOutcome found = check_all(candidates, owner, stale); !is_free(found)) return found;
-  // Look last for the kernel locks that replace lock files on a full disk (kernel_locks.h). Such a lock can replace the
-  // lock file beside a directory that is being removed, so it too must be checked after the lock file inside that
-  // directory.
+  // On a full disk, kernel locks replace lock files (kernel_locks.h). Look for them last, because the holder of a
+  // directory's lock may take one just before it removes the directory with the lock file inside. In this order, we see
+  // at least one of the two.
   for (const LockTarget& target : targets) {
     const auto location = locate(target.path);
     const auto locks = location ? location->kernel_locks() : nullptr;
@@ -519,7 +519,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   const auto location = locate(file);
   if (!location) return std::nullopt;
   const PathView path = location->within();
-  // On S3, read() would need a second request to tell a missing file from a directory.
+  // On S3, use read_many() even for one file. read() would send a second request to tell if the path is a directory.
   const Result<Bytes> content = location->backend->traits().has_prefix_directories()
                                     ? location->read_many({&path, 1}).front()
                                     : location->backend->read(Context(), path, 0, 0);
@@ -551,9 +551,9 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
-      // The write may have been applied, so try to remove the token, and record that it holds no lock
-      // (abandon_token()). Skip that record after a failed remove(), because remove() has then already decided whether
-      // it is safe.
+      // The write may have been applied, so try to remove the token if the backend responds. Then call abandon_token(),
+      // so that this process treats the token as stale should it still appear. If remove() fails, it makes that call
+      // itself, unless a late DELETE makes that unsafe.
       const bool responds = code == ErrorCode::network || responds_soon(*location->backend, location->within());
       if (!responds || remove(file, token)) abandon_token(file, token);
       return std::unexpected(preparation_error(written.error()));

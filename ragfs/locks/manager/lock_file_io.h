@@ -120,10 +120,10 @@ class LockFileIo {
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
   // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
-  // That token is replaced too, unless `exact` requires the file to equal `stored`; the result is then `foreign`.
-  // `exact` is unrelated to exact locks. Set it while the lock set is offered to other processes (a handoff; see
-  // file_lock_store.h). Upstream takes over such a lock set without changing the token's owner, so a changed token may
-  // belong to the new holder. Replacing it would let both processes consider the lock theirs.
+  // Normally, that token is replaced too. With `exact`, any token other than `stored` gives the result `foreign`.
+  // Set `exact` while the lock is offered to other processes (a handoff). OpenViking's own module takes over such a
+  // lock without changing the token's owner, so a changed token may belong to the new holder. Replacing it would let
+  // both processes consider the lock theirs.
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const Cancellation* stop);
@@ -202,15 +202,15 @@ class LockFileIo {
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
   // Call this after a request for the lock file `file` that may still be applied later. A background task then removes
-  // the file if it gets a token that this process has given up.
-  // Does nothing unless the mount is an object store that enforces conditional DELETEs. On other stores, remove_stale()
-  // first writes a temporary token, which would conflict with this process's own next lock of that file.
+  // the file if a token that this process has given up appears in it.
+  // Does nothing unless the mount is an object store that enforces conditional DELETEs. On other stores, the removal
+  // must first write a temporary token (remove_stale()), which would block this process's own next lock of that file.
   void watch(const std::string& file);
   // Marks `token`, and all others that its owner has written to `file` so far, as stale.
   void abandon_token(const std::string& file, const LockToken& token);
   // Whether the token is stale although it may not have expired: this process has given it up, or the process that
-  // acquired the lock has provably exited. If a process has taken over the token from another and then exits, the token
-  // stays valid, because OpenViking will deliver that job again, and the job must be able to take the token over.
+  // first acquired the lock still holds it and has provably exited. The exit of a process that got the token through a
+  // handoff does not make it stale. OpenViking delivers that process's job again, and the job then needs the token.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
   // An object store may ignore the condition of a DELETE, which could then remove the next holder's file. Our token
@@ -218,9 +218,9 @@ class LockFileIo {
   // half expired, and sends no DELETE after usable_until().
   Result<Update> remove_token(const std::string& file, LockToken& stored);
   Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored);
-  // Reads the lock file to find out why a compare-and-swap that expected `stored` had no effect. If the file's token
-  // has the owner of `stored`, or the owner `next_owner`, sets `stored` to that token for the retry. With `exact`, such
-  // a token gives `foreign` instead.
+  // Reads the lock file to find out why a compare-and-swap that expected `stored` had no effect. The file may hold
+  // another token that we wrote ourselves, which is recognized by having the owner of `stored` or `next_owner`. The
+  // method then sets `stored` to that token, and returns `transient`. With `exact`, it returns `foreign` instead.
   static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
                                            std::string_view next_owner, bool exact);
 

@@ -22,8 +22,8 @@ namespace {
 // Bounds of the mean polling interval for locks that other processes hold.
 constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
-// The polling interval of a waiting thread while another thread already polls the same lock. The waiting thread cannot
-// stop polling altogether, because the lock may have changed so that it now blocks only that other thread.
+// If several threads wait for the same lock, one polls it often, and the others poll at this interval. They cannot stop
+// altogether, because the lock may change so that it still blocks the polling thread but no longer blocks them.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLockSet = 16;
 constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // the time that ~LockManager() has for all lock sets together
@@ -410,9 +410,9 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
     lock_set->state = State::parking;
     parked = *lock_set;
   }
-  // Offer the tokens to the next holder. If they alone exclude other owners, remove the locks from the in-memory table
-  // held_, because another process may take over and release the lock set without updating that table. Keep the locks
-  // there if one has no token or its renewal failed.
+  // Offer the tokens to the next holder, and remove the locks from the in-memory table held_. They would otherwise stay
+  // there even after another process has taken over and released the lock set. But keep them in held_ if the tokens do
+  // not exclude other owners, because a lock has no token or a renewal has failed.
   const bool tokens_suffice =
       store_ != nullptr && store_->park(parked.requests, parked.owner_id) == LockStore::Parked::tokens_suffice;
   const MutexLock lock(mutex_);

@@ -187,8 +187,9 @@ class LockManager {
     std::vector<LockRequest> requests;
     State state = State::usable;
     // The IDs (LockHandoff::lease_ref) of the recent handoffs through which this lock set was taken over. While the
-    // lock set is held, adopt() refuses those handoffs if they arrive again. A handoff of an old OpenViking version has
-    // no ID, and adds "" to this list in both the original and the new lock set.
+    // lock set is held, adopt() refuses those handoffs if they arrive again. Old OpenViking versions send handoffs
+    // without an ID, which are recorded as "". If such a version takes over a lock set that is still in use, the
+    // original lock set remains, and records the "" too.
     std::vector<std::string> adoptions;
     // Whether the locks of this lock set are in the in-memory table held_. They are taken out while the lock set waits
     // for a new holder, provided that its tokens alone exclude other owners. Another process may take over and release
@@ -243,9 +244,9 @@ class LockManager {
   Deadline erase_lost_handoffs();
   // Returns the ID (lease_ref) of the lock set in this process that `handoff` refers to, or "" if the tokens must be
   // taken over from the LockStore instead. Errors: as adopt().
-  // After a restart, OpenViking can run two jobs again, of which the first had passed its lock set to the second. Each
-  // job then has its own handoff for the same locks. As in OpenViking's own module, both jobs get the locks: the result
-  // for the second handoff is "", and the two lock sets then share the tokens.
+  // Two different handoffs can name the same locks. That happens if job A had passed its lock set to job B, and
+  // OpenViking runs both jobs again after a restart. As in OpenViking's own module, both jobs then get the locks: the
+  // result for the second handoff is "", so that it gets a lock set of its own, which shares the tokens of the first.
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
   // Takes over the lock set that `handoff` describes. The caller, adopt(), has ensured that no other thread is
   // processing the same `handoff`.

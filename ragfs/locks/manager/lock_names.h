@@ -28,9 +28,9 @@ std::string lock_set_file_path(std::string_view path, bool is_dir);
 // truncated the file name, so callers must verify it.
 std::string guess_locked_path(std::string_view file);
 
-// Returns the element of `covered` whose lock file is `file`. `covered` lists the locks of a lock set that is being
-// passed to a new holder. Old OpenViking versions send an empty list. The path is then derived from the file name, and
-// the result is a tree lock; read_offer() later changes it to a lock of the path alone if the token says so.
+// Returns the lock that the lock file `file` stands for in a handoff, which passes a lock set to a new holder. It is
+// normally an element of `covered`, the handoff's list of locks. Old OpenViking versions send an empty list. The path
+// is then derived from the file name, and a tree lock is assumed until FileLockStore::read_offer() has read the token.
 std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered);
 
 // Removes the extra leading slash that OpenViking's own module puts before some lock files in the root directory.

@@ -14,8 +14,8 @@ void FileLockStore::expect_adoption(const std::string& owner) {
     for (const auto& [key, file] : files_) {
       if (file->owner == owner) names.push_back(file->name);
     }
-    // Collect the offered lock files from the granted requests (grants_) rather than from files_. The receiver of the
-    // lock set is also told the names of the files whose locks we have lost, and those are no longer in files_.
+    // Also remember in offered_names_ which lock files the receiver of the lock set will be told about. Take them from
+    // grants_, because the receiver is also told about the files whose locks we have lost, and files_ lacks those.
     for (auto at = first_grant_of(owner); at != grants_.end() && std::get<0>(at->first) == owner; ++at) {
       for (const Reference& reference : at->second) offered_names_[owner].insert(reference.file->name);
     }
@@ -23,9 +23,9 @@ void FileLockStore::expect_adoption(const std::string& owner) {
   for (const std::string& name : names) io_.forget_token(name);
 }
 
-// If a lock set with this file was passed to a new holder earlier, the receiving process can still take over any token
-// of the same owner in the file, even after the file has been created again. The LockFileCache must therefore forget
-// the new token too.
+// Creates the lock file. If an earlier handoff of a lock set named this file, the process that received the handoff can
+// take over even the new token, because it has the same owner. The invalidation log would not show that takeover, so
+// the LockFileCache must not remember the new token as ours.
 Result<void> FileLockStore::create_file(const File& file, const LockToken& token, bool make_parents) {
   const auto is_offered = [&] {
     const MutexLock lock(mutex_);

@@ -25,10 +25,10 @@ void set_kind(LockRequest& request, std::optional<FileKind> kind) {
   if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
 }
 
-// Returns the lock file of `request`. A lock set has already chosen its file. The lock of a single mutation uses the
-// file inside the path only for a tree lock of an existing directory. In the other cases it uses the file beside the
-// path (the sidecar), because a file inside would create a missing path, keep an empty directory from being removed, or
-// be written through a symbolic link.
+// Returns the lock file of `request`. For a lock set, the file was chosen earlier and is in `lock_path`. A single
+// mutation puts its lock file inside the path only if it locks the subtree of an existing directory. Otherwise it uses
+// the file beside the path (the sidecar). A file inside could create a path that was missing, keep an empty directory
+// from being removed, or be written through a symbolic link.
 std::string lock_file_of(const LockRequest& request) {
   if (request.is_lock_set()) return normalized_lock_path(request.lock_path);
   const bool is_inside = request.tree && request.hints.is_directory == true;
@@ -176,10 +176,11 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
                   : io_.find_below(trees[i - 1]->path, owner);
   });
   if (!is_free(found)) return found;
-  // Finally, check that our own lock files still exist. Another holder may just have removed an enclosing tree together
-  // with its own lock file, so that the search for conflicts has missed its lock. But such a removal deletes our files
-  // before its own, so this check notices it. If our files still exist, we have held the lock since the end of the
-  // search, and the callback `read_ahead` can therefore run in parallel with the check.
+  // Finally, check that our own lock files still exist. The holder of an enclosing tree lock may just have removed that
+  // tree, including its own lock file, so that the search above has missed its lock. Such a removal deletes our files
+  // first, so this check notices it.
+  // The callback `read_ahead` needs the lock, but may run in parallel with the check: if the check succeeds, we have
+  // held the lock since the end of the search.
   return run_until_conflict(read_ahead ? 2 : 1, threads, [&](size_t i) {
     if (i == 0) return io_.check_created(targets, owner);
     read_ahead();
@@ -187,10 +188,9 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
   });
 }
 
-// A lock set reports a failed creation of its lock file with the message of OpenViking's own module. The lock of a
-// single mutation reports the backend's error, because the mutation would have failed with it too. Two errors are
-// unchanged for a lock set as well: `internal`, which already has the right message, and `read_only`, so that the
-// caller can recognize a read-only backend.
+// For the lock of a single mutation, returns the backend's error, because the mutation would have failed with it too.
+// For a lock set, converts the error to the "lock I/O error" that OpenViking's own module reports. It does not convert
+// `internal`, which already has that message, or `read_only`, by which the caller recognizes a read-only backend.
 Error LockPlanner::creation_error(const Error& error, const LockTarget& target) {
   // not_a_directory means that an ancestor is a file, so the lock file's directory does not exist. Report that as
   // not_found, which is the documented error if LockRequest::make_parents is false.

@@ -37,10 +37,10 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
 }
 
 // Creates the guard, a second lock file beside the directory that is being removed, and then searches for conflicts.
-// The search is needed because another process may be locking a tree above the directory. That process could look for
-// the guard before it exists, and for the lock file inside the directory after it is removed, and so miss our lock. Our
-// search finds that process's lock file, and we wait. Meanwhile, that process finds our lock file inside the directory
-// and removes its own.
+// The search is needed because another process may be locking a tree above the directory at the same time. It could
+// miss our lock by looking for the guard before we create it, and for the lock file inside the directory after we
+// remove it. But its own lock file exists by then, so our search finds that file, and we delay the removal. The other
+// process then finds our lock file inside the directory and withdraws.
 Result<void> FileLockStore::Removal::guard(File& file) {
   // The guard, which holds the lock while the directory is gone, always locks the whole subtree, because that covers a
   // lock of the path alone too. `of_lock_set` lets a job that is resumed after a restart take over the guard of its

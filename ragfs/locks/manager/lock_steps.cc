@@ -10,8 +10,9 @@
 namespace ragfs {
 
 void run_lock_steps(size_t count, size_t max_threads, const std::function<void(size_t)>& step) {
-  // After this thread's call has been interrupted, run all steps on this thread. An interrupted thread may still wait
-  // briefly for the backend in order to release its locks (interrupt.h), but its helper threads may not.
+  // If this thread's call has been interrupted, run all steps on this thread. The steps may have to release locks, and
+  // an interrupted thread is allowed a short wait for the backend to do so (interrupt.h). Helper threads would not get
+  // that time.
   const size_t threads = has_noticed_interrupt() ? 1 : max_threads;
   parallel_for("ragfs-locks", count, threads, step);
 }

@@ -65,9 +65,9 @@ class LockStore {
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
-  // Like acquire(), but also runs `refresh`. On success, `refresh` has run late enough to see every change by a
-  // previous holder that does not use the invalidation log. `refresh` may run on another thread, in parallel with a
-  // request of the acquisition, so it may also have run if the acquisition fails.
+  // Like acquire(), but also runs `refresh`, which makes the cache revalidate the locked files. After a success, the
+  // cache thus shows the changes of every previous holder, even of one that does not use the invalidation log.
+  // `refresh` may run on another thread, in parallel with the acquisition, so it may also have run after a failure.
   virtual LockOutcome acquire_and_refresh(const Requests& requests, const std::string& owner,
                                           const CacheRefresh& refresh) {
     LockOutcome outcome = acquire(requests, owner);

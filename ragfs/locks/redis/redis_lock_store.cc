@@ -362,8 +362,8 @@ void RedisLockStore::retry_releases(const Cancellation& stop) {
     const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
     if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    // Erase the finished release from the queue. Keep a release of the same path that was queued later, because drop()
-    // may have skipped its token as too young.
+    // Erase the finished release from the queue. Keep a release of the same path that was queued later. It may be for a
+    // newer token, which the drop() above has left in place.
     std::erase_if(pending_releases_, [&](const PendingRelease& other) {
       return other.path == pending.path && other.owner == pending.owner && other.since_ns <= pending.since_ns;
     });
@@ -389,8 +389,8 @@ Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::st
 
   for (size_t i = 0; i < batch.size(); ++i) {
     std::string token = results.items[2 * i].text.str();
-    // Also treat the token as stale if our own clock says so. An earlier renewal may have found it stale, and the reply
-    // of that renewal may have been lost.
+    // Redis reports whether the token was stale before this renewal, but also check the time of our last confirmed
+    // renewal. An earlier renewal whose reply was lost may have refreshed a stale token without our noticing.
     const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
     const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
     if (was_stale) {
@@ -457,8 +457,8 @@ Result<LockStatus> RedisLockStore::renew_owned(const Requests& requests, const s
 Result<LockStatus> RedisLockStore::verify(const Requests& requests, const std::string& owner) {
   const Result<LockStatus> held = renew_owned(requests, owner, "renew");
   if (held) return held;
-  // The renewal failed. Other processes may still reach Redis and remove expired tokens, so accept only tokens that
-  // were renewed within half the expiry. The other half remains for the caller's operation.
+  // The request to Redis has failed, but other processes may still reach Redis and remove our tokens once they expire.
+  // So report the locks as held only if at least half of each token's lifetime remains for the caller's operation.
   const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
   return renewed_at_ns(requests, owner) < oldest_ns ? held : LockStatus::held;
 }

@@ -144,8 +144,9 @@ class RedisLockStore final : public LockStore {
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // failed releases; renew_all() retries them
   std::atomic<uint64_t> stale_removed_{0};
-  // The server's time in a recently acquired token. drop() passes it to kDropScript, which keeps newer tokens. It is
-  // never ahead of the server's clock, so a delayed copy of that request cannot remove a token that was acquired later.
+  // A recent time of the Redis server's clock, taken from a token that we have acquired. drop() sends it with its
+  // request, and kDropScript removes no token that is newer. If a copy of that request arrives late, it therefore
+  // cannot remove a token that the owner has acquired since.
   std::atomic<int64_t> server_time_us_{0};
 };
 
