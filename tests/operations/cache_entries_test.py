@@ -1,11 +1,14 @@
 """What a server stores in its provider: every entry can expire or be purged, and no directory is left out by name."""
 
+import contextlib
 import os
+from pathlib import Path
 
 import pytest
 
 from harness.command import succeeds
 from harness.config import s3_mount
+from harness.module_process import ModuleProcess
 from harness.redis_server import RedisServer
 from harness.s3_deployed import use_keys
 from harness.s3_proxy import S3Proxy
@@ -53,6 +56,22 @@ def log_and_queue_keys(redis: RedisServer, server: Server) -> set[str]:
     return keys_of(redis)
 
 
+@contextlib.contextmanager
+def lock_that_must_last(redis: RedisServer, directory: Path):
+    """Holds a path lock of the account "acme" in `redis`, and checks at the end that it still excludes others."""
+    cache = {"runtime_enabled": True, "provider": "redis", "redis": {"endpoints": [redis.url]}}
+    sections = {"pathlock": {"provider": "cache"}, "cache": cache}
+    acquire = ("pathlock_acquire_exact", {}, "/local/acme/held", 0.0)
+    with ModuleProcess("localfs", {"local_dir": str(directory)}, sections=sections) as holder:
+        holder(*acquire)
+        yield
+        with (
+            ModuleProcess("localfs", {"local_dir": str(directory)}, sections=sections) as other,
+            pytest.raises(RuntimeError, match="LockAcquisitionError"),
+        ):
+            other(*acquire)
+
+
 @pytest.mark.integration
 def test_every_entry_expires(minio, monkeypatch):
     use_keys(monkeypatch)
@@ -82,6 +101,20 @@ def test_purge_removes_every_entry_of_the_account(minio, monkeypatch):
         succeeds("-c", server.config, "cache", "purge", "--account", "acme")
         assert not any(":acme:" in key for key in keys_of(redis))
         assert permanent and others and permanent | others <= keys_of(redis)
+
+
+@pytest.mark.integration
+def test_path_locks_are_neither_expired_nor_purged(minio, monkeypatch, tmp_path):
+    use_keys(monkeypatch)
+    with (
+        RedisServer() as redis,
+        lock_that_must_last(redis, tmp_path),
+        serve_with(redis, minio, default_ttl_seconds=2) as server,
+    ):
+        use_account(server, "acme", directories=1)
+        assert any(":file:" in key for key in keys_of(redis))
+        assert wait_until(lambda: not any(":file:" in key for key in keys_of(redis))), keys_of(redis)
+        succeeds("-c", server.config, "cache", "purge", "--account", "acme")
 
 
 @pytest.mark.integration
