@@ -7,10 +7,10 @@
 namespace ragfs {
 namespace {
 
-// `objects` is the list of IDs in one log item. If the item may have changed a single child in `listing`, adds that
-// child to `children`. This is the case if `listing` comes after a ChainMarker in `objects`; the child is then the
-// nearest earlier ID that is not a marker. Returns false if `listing` comes before every ChainMarker, because the item
-// may then have changed any child.
+// `objects` is the list of IDs in one log item. If `listing` comes after a ChainMarker in it, the item can have changed
+// only one child of that directory: the nearest earlier ID that is not a marker. Adds that child to `children`, unless
+// it is a lock file (`child_is_unlisted`). Returns false if the item names `listing` with no ChainMarker before it,
+// because the item may then have changed any child.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
   if (named == objects.end()) return true;

@@ -50,8 +50,9 @@ struct LogGrant {
   // shortens it to allow for clock drift.
   int64_t read_lease_ns = 0;
   // The time on boot_clock() until which this grant may be used (the end of the epoch lease), already shortened to
-  // allow for clock drift. If the backend's epoch record is missing, the grant has no lease, and this time is already
-  // in the past. It is INT64_MAX for the kinds of backend that never have an epoch record.
+  // allow for clock drift. If the backend's epoch record is missing and `single_host` is not set, the grant has no
+  // lease, and this time is already in the past. It is INT64_MAX for the kinds of backend that never have an epoch
+  // record.
   int64_t valid_until_ns = INT64_MAX;
   std::string reason;                         // If there is no log: why every hit is revalidated, and the remedy.
   StartupPhase startup = StartupPhase::none;  // Set if the log is missing only because of a normal start-up.

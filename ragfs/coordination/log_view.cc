@@ -71,8 +71,9 @@ Stamp LogView::now() const noexcept {
   return is_stable && stamp.position != 0 ? stamp : Stamp{};
 }
 
-// The fast path of check(): returns true if no object of `kind` has changed since `stamp` or has an open intent. It
-// reads one position instead of the table of records, whose words are rarely in the processor's cache.
+// The fast path of check(). Returns true if `stamp` is in the current epoch and not below the floor, and no object of
+// `kind` has an open intent or has been changed or marked since `stamp`. It reads one position instead of the table of
+// records, whose words are rarely in the processor's cache.
 bool LogView::is_unchanged_since(size_t kind, Stamp stamp) const noexcept {
   const uint64_t resets = resets_.load(std::memory_order_acquire);
   const uint64_t from = unchanged_from_[kind].load(std::memory_order_acquire);

@@ -133,8 +133,9 @@ class LogView {
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
-  // A cache entry whose stamp is at or above this position is valid without a look at records_. There is one position
-  // for files and listings, and one for subtrees. It is kNoPosition while an open intent names an object of that kind.
+  // A cache entry of the current epoch whose stamp is at or above this position is valid without a look at records_.
+  // There is one position for files and listings, and one for subtrees. It is kNoPosition while an open intent names an
+  // object of that kind.
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};
 
   std::atomic<uint64_t> last_gap_{kNoPosition};

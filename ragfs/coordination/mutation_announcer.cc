@@ -100,8 +100,8 @@ Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline)
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
   for (const LogSession* failed = nullptr;; failed = intent.session.get()) {
     // For the intent, it is enough that the epoch lease was valid within the last kLeaseMs, because commit() checks the
-    // epoch again with a valid lease. This matters if the backend has no epoch record: every lease then ends at once,
-    // so each write would otherwise need one more read of the record.
+    // epoch again with a valid lease. This matters if the epoch record is missing and `single_host` is not set: every
+    // lease then ends at once, so each write would otherwise need one more read of the record.
     const int64_t recently_ns = options_.clock->monotonic_ns() - kLeaseMs * kNsPerMs;
     auto session = epochs_.session_for_write(recently_ns, failed, deadline);
     if (!session) return not_announced(session.error());
@@ -213,10 +213,10 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   const bool was_open = is_same_epoch && reply.intent_was_open;
   const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
-  // Every reader polls the log within one read lease, so the writer must wait that long before it returns. Normally the
-  // wait counts from the intent, because a reader that has seen the open intent no longer serves the old cache entries.
-  // If the intent lacked some of the objects or was no longer open, readers must see the commit itself, so the wait
-  // starts again now.
+  // A reader may serve hits for one read lease after its last poll, so the writer must wait that long before it
+  // returns. Normally the wait counts from the intent, because a reader that has seen the open intent no longer serves
+  // the old cache entries. If the intent lacked some of the objects or was no longer open, readers must see the commit
+  // itself, so the wait starts again now.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
   return Appended{{{session.grant.epoch, reply.head}, may_store && may_land_for_ms <= 0},
                   waits_again ? after_read_lease(session) : intent.seen_by_all};

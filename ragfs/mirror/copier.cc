@@ -314,9 +314,9 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
     const CreationHints hints{.is_absent = task.is_new, .has_parent = task.is_new};
     Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode, hints);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
-    // Another task or process has just created the directory, which is normally fine. But if the disk may confuse two
-    // spellings, that directory may be "Notes" instead of "notes". On such a disk, fail, so that the task is repeated
-    // and checks the spelling.
+    // already_exists means that another task or process has just created the directory, which is normally fine. But if
+    // the disk may confuse two spellings, that directory may be "Notes" instead of "notes". On such a disk, return the
+    // error, so that the task is repeated and checks the spelling.
     if (!created && trees_.target_names.may_have_aliases()) return created;
   }
   return store_attributes(task.path, original, /*is_plaintext=*/false);
@@ -372,8 +372,9 @@ Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSou
   // version.
   Result<bool> is_prefix =
       trees_.target.has_content(trees_.ctx, task.path, *task.copy, {task.copy->size, content.read});
-  // If that check fails, return false, so that the old copy goes to the trash. The exception is an `io` error,
-  // which can mean that the primary's file is changing. Return that error, so that store_file() reads the file again.
+  // If that check ends in an error, return false, so that the old copy goes to the trash. The exception is an `io`
+  // error, which can mean that the primary's file is changing. Return that error, so that store_file() reads the file
+  // again if it has changed.
   if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;
   return is_prefix;
 }

@@ -27,9 +27,9 @@ constexpr int64_t kFlushLimitMs = 60'000;
 // When a short CLI command (not `serve` or `mount`) exits, it waits for its changes to be copied, and gives up after
 // this long without progress. The limit is high because no progress is reported while a large directory is listed.
 constexpr int64_t kCommandStallMs = 60'000;
-// When a short CLI command (not `serve` or `mount`) exits, it waits for its copies without a limit on the total time,
-// but only for this many passes of the copying task. Then kFlushLimitMs applies. The command could otherwise wait
-// forever, because a file that another process keeps writing is queued again in every pass.
+// When a short CLI command (not `serve` or `mount`) exits, it waits for its copies as long as they make progress, but
+// only for this many passes of the copying task. Then kFlushLimitMs applies. The command could otherwise wait forever,
+// because a file that another process keeps writing is queued again in every pass.
 constexpr uint64_t kMaxCommandRounds = 8;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;

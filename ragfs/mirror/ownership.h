@@ -32,8 +32,9 @@ class Ownership {
   void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
   Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
   // Decides whether the mirror owns `root`, which already exists in the backup. It does if everything that the backup
-  // has there equals the primary's data. A directory that holds other data is instead recorded as shared with other
-  // programs, and the same decision is made for each of its entries.
+  // has there equals the primary's data, or if OpenViking's own module has copied that directory. With `force_`, files
+  // may differ in content. A directory that holds other data is instead recorded as shared with other programs, and the
+  // same decision is made for each of its entries.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
   // Moves the paths that exist in the primary or in the backup from `roots` to the result.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;

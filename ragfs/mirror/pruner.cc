@@ -318,7 +318,7 @@ Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
       if (is_new) checked->second = check_becomes_free(task.alias);
       if (!checked->second) task.outcome = std::unexpected(checked->second.error());
     }
-    // The destination could not be copied, because the backup's disk confuses its name with a copy that is about to be
+    // `name_taken` now means that the backup's disk confuses the destination's name with a copy that is about to be
     // removed, as after a rename of "Notes" to "notes". Queue the destination again, to copy it after that removal.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     const bool is_missing = task.outcome == CopyOutcome::absent || task.outcome == CopyOutcome::vanished;

@@ -85,8 +85,9 @@ class RemovalLog {
   // record is over an hour old. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
   // Deletes the records in `applied`, whose changes the backup now has. A record is kept if it overlaps a path in
-  // `unfinished`, which is still to be copied or removed. It is also kept if an earlier rename to its path may not have
-  // reached the backup yet: after `mv a b; rm b`, only the second record shows that the file was not lost.
+  // `unfinished`, which is still to be copied or removed. It is also kept if it overlaps the destination of a possibly
+  // earlier rename that the backup still lacks: after `mv a b; rm b`, only the second record shows that the file was
+  // not lost.
   // Errors are ignored, because a later full comparison deletes the remaining records.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 

@@ -37,8 +37,8 @@ class TrashCalendar {
   int64_t age_days(PathView day, std::string_view today) const;
 
  private:
-  // The calendar's entries, in the order in which they were added. "/.ragfs-trash/DATE/N" says that a comparison found
-  // N folders in that trash directory. A plain "DATE" says that a comparison ran on that date.
+  // The calendar's entries, in the order in which they were added. "/.ragfs-trash/DATE/N" is added when a comparison
+  // first finds N folders in that trash directory. A plain "DATE" says that a comparison ran on that date.
   std::vector<std::string> entries_;
 };
 

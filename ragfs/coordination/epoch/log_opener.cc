@@ -173,7 +173,7 @@ bool LogOpener::is_foreign(const EpochRecord& record) const {
   if (record.tree_hash != options_.tree.tree_hash) return true;
   if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
   // `record.log_id` is not the ID of this host's log in shared memory. With LogKind::host, it is therefore the ID of
-  // another host's log. Otherwise it may be the ID of a Redis log, which this process certainly cannot share only if it
+  // another host's log. Otherwise it may be the ID of a Redis log. That log is known to be foreign only if this process
   // has no Redis configured.
   return record.log == LogKind::host || !options_.open_redis;
 }

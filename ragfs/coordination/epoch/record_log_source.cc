@@ -372,9 +372,9 @@ class RecordLogSource final : public LogSource {
   // is still used (`challenged`), answers by clearing the flag. Proposes a new epoch if this process's configured read
   // lease differs from the record's.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // Another host has asked whether our log is still used (`challenged`), because it cannot reach this log in our
-    // host's shared memory. If this process has a Redis, it does not answer by clearing the flag. Instead, it later
-    // proposes the Redis log, which both hosts can use.
+    // If `challenged` is set while the log is in our host's shared memory, another host cannot reach that log and has
+    // asked whether it is still used. If this process has a Redis, it does not answer by clearing the flag. Instead, it
+    // later proposes the Redis log, which both hosts can use.
     if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
     }
@@ -407,7 +407,7 @@ class RecordLogSource final : public LogSource {
     if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
     const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
     // A writer proposes its own log by storing that log's ID in the epoch record (a claim). The background thread does
-    // so only if the record holds a different claim. A write gets here only once, and stores the claim even if the
+    // so unless the record already holds that claim. A write gets here at most once, and stores the claim even if the
     // record already holds it. The record's new version then shows other processes that a writer still wants this log,
     // even if each such writer is a short-lived command.
     if (is_writer() && (!is_own || !is_background)) {

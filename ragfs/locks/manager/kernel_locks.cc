@@ -116,8 +116,8 @@ bool KernelLocks::is_renewed(off_t slot, int64_t expire_ms) const {
   return find(slot + oldest, kSlotBytes - oldest) == Found::ours;
 }
 
-// Whether another process may hold a path lock as byte locks on the root directory (a Substitute). Any user who can
-// read the directory can lock these bytes, and could thus block writers forever. The locks therefore count only while
+// Whether another process may hold a path lock as byte locks on the root directory (a Substitute). A user with only
+// read permission can lock these bytes too, and could thus block writers forever. The locks therefore count only while
 // the directory's change time is recent. Substitute::take() updates that time, which such a user cannot do.
 bool KernelLocks::has_valid_substitutes(int64_t expire_ms) const {
   if (find(kFirstSubstituteByte, kRangeBytes) == Found::none) return false;

@@ -519,7 +519,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   const auto location = locate(file);
   if (!location) return std::nullopt;
   const PathView path = location->within();
-  // On S3, use read_many() even for one file. read() would send a second request to tell if the path is a directory.
+  // On S3, use read_many(), because read() needs a second request to tell a missing file from a directory.
   const Result<Bytes> content = location->backend->traits().has_prefix_directories()
                                     ? location->read_many({&path, 1}).front()
                                     : location->backend->read(Context(), path, 0, 0);
