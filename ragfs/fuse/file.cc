@@ -135,8 +135,9 @@ Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
 }
 
 Result<void> File::open_stored(PathView path, int flags) {
-  // In the state `emptied`, the next write would overwrite the stored file unconditionally. Only a program that has
-  // opened the file with O_TRUNC may do that. This open is for writing without O_TRUNC, so make the file `clean`.
+  // In the state `emptied`, a write without O_APPEND would overwrite the stored file unconditionally. Only a program
+  // that has opened the file with O_TRUNC may do that. This open is for writing without O_TRUNC, so make the file
+  // `clean`.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
   RAGFS_RETURN_IF_ERROR(check_outcome(path));

@@ -41,8 +41,9 @@ enum class FlushCause : uint8_t {
   sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
   // No program has declared the contents complete, so more writes may follow. Such a flush comes from a timer, a
   // rename, the kernel's RELEASE request, or the end of the mount.
-  // A close(2) also uses this cause if a write has failed and the process still has a duplicate of the descriptor. The
-  // cause `close` would discard the incomplete contents, although the process can still repeat that write.
+  // A close(2) also uses this cause if a failed write has left the contents incomplete, and the process is known to
+  // have a duplicate of the descriptor. The cause `close` would discard the incomplete contents, although the process
+  // can still repeat that write.
   implicit,
 };
 
@@ -163,7 +164,8 @@ class File {
   bool is_in_doubt() const;
   // Whether a program that has truncated the file may still write the new data after the close(2) that is being
   // handled. That is assumed if the file is still empty, because a shell closes a duplicate of the descriptor before it
-  // writes. It is also assumed if two open descriptors have truncated the file, because only one is closing.
+  // writes. It is also assumed if two open descriptors have truncated the file, because only one is closing, and if the
+  // file is already in the state `emptied`.
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
   // Returns stale_handle for an open for writing in two cases: the file's changes can never be uploaded (the state

@@ -40,8 +40,8 @@ enum class FileEvent : uint8_t {
 
 // Returns the state after `event`. Only the state `replaced` uploads unconditionally, and a file can reach it only
 // after an open with O_TRUNC (the event `truncate`). The events `saved` and `failed` end that state. A later write
-// through a descriptor that has stayed open, or the retry of a failed upload, is therefore conditional, and never
-// overwrites the changes of another writer.
+// through a descriptor that has stayed open, or the retry of a failed upload, is therefore either conditional or an
+// append, and never overwrites the changes of another writer.
 constexpr FileState next_state(FileState state, FileEvent event) {
   using enum FileState;
   // clang-format off

@@ -49,7 +49,7 @@ class Operations {
   // sync() handles fsync(2) of a file or directory.
   // Errors:
   // - those of File::flush();
-  // - io if it is unknown whether an append was stored, which is reported to each open of the file for writing;
+  // - io if it is unknown whether an append was stored, which each open for writing normally gets once;
   // - for a close that does not upload, the error of the last failed close or fsync of the same open file, for as long
   //   as the file still cannot be uploaded.
   Result<void> close(NodeId id, Caller caller);

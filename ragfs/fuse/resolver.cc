@@ -125,10 +125,10 @@ Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::never()});
     return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
   }
-  // The storage has failed, so reply with the directory or symlink that this mount already knows. The program still
-  // gets an error, because the kernel's next request asks the storage again. But if the lookup of a directory has timed
-  // out, save that error, so that the lookup of the next name in the path does not ask the storage. Otherwise a storage
-  // that does not answer would cost one timeout for each directory of the path.
+  // The storage has failed, so reply with the directory or symlink that this mount already knows. The error need not be
+  // saved, because the kernel's next request asks the storage again, and fails if the outage continues. But if the
+  // lookup of a directory has timed out, save that error, so that the lookup of the next name in the path does not ask
+  // the storage. Otherwise a storage that does not answer would cost one timeout for each directory of the path.
   if (known->kind == FileKind::directory && found.error().code == ErrorCode::timeout) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::in_ms(kDirectoryErrorMs)});
   }

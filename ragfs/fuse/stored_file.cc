@@ -191,7 +191,8 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
   }
 
   // `found` is not the known version, but it may be the result of our own change, such as a rename. If we have no hash
-  // of the data that this change should leave, accept `found` if it has the expected size and modification time.
+  // of the data that this change should leave, accept `found` if it has the expected size, and also the expected
+  // modification time if we could predict it.
   if (has_expected_attributes(*found) && !expected_change_->content_hash) return compare_attributes(*found);
   return compare_content(path, *found);
 }

@@ -13,7 +13,8 @@ struct BlockConfig {
   // within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
   // The time that is allowed for getting one block from the provider, while other threads use the network too. The
-  // provider's timeout applies to a whole request, so a request asks for at most timeout / kTimeoutPerBlockMs blocks.
+  // provider's timeout applies to a whole request, so a request asks for at most timeout / kTimeoutPerBlockMs blocks,
+  // but always for at least one.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
   // One request to the provider never asks for more blocks than this, however long its timeout is. Raising the timeout
   // then gives the request more time, as a busy machine needs, instead of making the request larger.

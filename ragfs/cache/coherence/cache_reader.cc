@@ -57,7 +57,7 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
 
 // Tells the scanner about an entry that needs a revalidation, if other entries probably need one for the same reason,
 // so that a scan is worthwhile. Those reasons are the entry's age, its epoch, and a stamp below the floor. Reasons that
-// concern only this path, such as a mark for the path in the log, are not reported.
+// concern only this path, such as a mark for the path in the log or a shorter age limit for the path, are not reported.
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;

@@ -91,7 +91,8 @@ class Mutation {
   std::optional<Coordinator::Intent> intent_;  // between begin() and commit()
   std::unique_ptr<IntentLock> intent_lock_;
   // The earliest time at which the mutation may report success. It is in the future only while a request of this
-  // mutation that got no reply could still reach the backend, and undo a later mutation there.
+  // mutation that got no reply could still reach the backend, and undo a later mutation there. After extend_wait(), the
+  // request may also be that of another mutation.
   Deadline settled_ = Deadline::at_ns(0);
   std::vector<ObjectId> discovered_;
   Result<Coordinator::Committed> committed_;

@@ -184,8 +184,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       ticket.fill.reset();  // only the reader that calls the backend stores the result
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       ticket.aliased = entry.flight->aliased();
-      // A caller that wants the whole object must not share the error too_large of a reader with a size limit. For a
-      // listing, `range_hash` identifies the limit on the number of entries, and 0 means no limit.
+      // A caller that reads a file, or lists a directory without a limit, must not share another reader's error
+      // too_large, because that reader may have had a lower limit. For a listing, `range_hash` identifies the limit on
+      // the number of entries, and 0 means no limit.
       const bool wants_all = kind == ObjectKind::file || range_hash == 0;
       if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
       ticket.result.reset();  // the shared result is unusable, so read the backend below

@@ -218,7 +218,7 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
   // Delete the entry instead of only forcing its revalidation. If the backend has denied access to the file, the
-  // parent's listing still shows the cached version, so a revalidation through that listing would succeed.
+  // parent's listing may still show the cached version, and a revalidation through that listing would then succeed.
   core_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));

@@ -427,8 +427,9 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
                                       const VersionCondition& condition) {
-  // This stat only finds out whether a directory is renamed, in which case the entries below both paths are later
-  // deleted from the provider. They become invalid whatever the stat returns, so it may run before the locks are taken.
+  // This stat only finds out whether a directory or symlink is renamed, in which case the entries below both paths are
+  // later deleted from the provider. They become invalid whatever the stat returns, so it may run before the locks are
+  // taken.
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
   for (const PathView side : {from, to}) {

@@ -55,9 +55,10 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     uint64_t bytes = 0;
     io_.size_of(name, bytes);
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
-      // The rename has failed, so the file stays on the disk under its original name. If it is the meta file, this
-      // function returns false, and the caller handles the bucket. If it is only the data file, the caller may get true
-      // and do nothing. So register the bucket here as a stray (bucket_files.h), whose files a later purge deletes.
+      // The rename has failed. Unless the file is missing (ENOENT), it stays on the disk under its original name. If it
+      // is the meta file, this function returns false, and the caller handles the bucket. If it is only the data file,
+      // the caller may get true and do nothing. So register the bucket here as a stray (bucket_files.h), whose files a
+      // later purge deletes.
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
       if (result != -ENOENT && meta_gone) keep_as_stray(id, result);
       continue;

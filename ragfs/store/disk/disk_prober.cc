@@ -72,8 +72,8 @@ bool DiskProber::record_bad_read() { return consecutive_bad_reads_.fetch_add(1) 
 
 bool DiskProber::record_failed_write(int result) {
   if (errno_class(-result) != ErrnoClass::check) return false;
-  // The write may have failed because of the disk, so request a test of the disk. probe_if_due() decides only by the
-  // count of bad reads, so raise that count to its threshold.
+  // The write may have failed because of the disk, so request a test of the disk. probe_if_due() runs the test only if
+  // the count of bad reads has reached its threshold, so raise the count to that value.
   consecutive_bad_reads_.store(kBadReadsBeforeProbe);
   return true;
 }
