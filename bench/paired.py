@@ -66,14 +66,19 @@ def ticks(interval_s: float, seconds: float) -> Iterator[float]:
         yield number * interval_s
 
 
+def standard_error(first_quartile: float, third_quartile: float, count: int) -> float:
+    """Estimates the standard error of a median of `count` values from their quartiles, which ignore outliers."""
+    # For a normal distribution, the median's standard error is 1.25 sigma / sqrt(n), and sigma is the range / 1.35.
+    return 0.93 * (third_quartile - first_quartile) / math.sqrt(count)
+
+
 def is_precise(first: Samples, second: Samples) -> bool:
-    """Estimates the standard error of the median ratio from the interquartile range, which ignores outliers."""
+    """Whether the median ratio of the two servers has a standard error of at most PRECISION."""
     logs = [math.log(a / b) for a, b in zip(first.rounds_s, second.rounds_s, strict=True)]
     if len(logs) < PRECISE_ROUNDS:
         return False
     low, _, high = statistics.quantiles(logs)
-    # For a normal distribution, the median's standard error is 1.25 sigma / sqrt(n), and sigma is the range / 1.35.
-    return 0.93 * (high - low) / math.sqrt(len(logs)) <= PRECISION
+    return standard_error(low, high, len(logs)) <= PRECISION
 
 
 def take_turn(call: Callable[[], object], requests: list, samples: Samples, warm: bool) -> None:

@@ -3,6 +3,7 @@
 Function NAME turns the JSON of benchmark NAME into paragraphs.
 """
 
+from report_speed import SUMMARY_AGENTS, agents_speed
 from report_tables import Row, cell, comparison, figures, table, with_spread
 
 REQUESTS = {
@@ -195,7 +196,7 @@ def agents(result: dict) -> list[str]:
             ),
         )
 
-    s3_ratios = {
+    ratios = {
         "lock_files_over_memory": "turns with 16 agents on S3, lock files / locks in memory",
         "lock_files_over_upstream": "turns with 16 agents on S3, lock files / upstream with lock files",
         "lock_files_over_tuned": "turns with 16 agents on S3, lock files / upstream with locks in memory",
@@ -203,6 +204,15 @@ def agents(result: dict) -> list[str]:
         "s3_over_tuned": "turns with 16 agents on S3, locks in memory / upstream with locks in memory",
         "s3_over_redis": "turns with 16 agents on S3, locks in memory / upstream with its Redis cache",
     }
+    set_ups = {
+        "disk_backup_over_upstream": ("on a disk, the guide's set-up / upstream", "disk", "disk_upstream"),
+        "replica_over_upstream": ("on S3, a replica / upstream with lock files", "replica", "replica_upstream"),
+    }
+    for key, (label, *servers) in set_ups.items():  # the benchmark does not report these ratios itself
+        if set(servers) <= set(result["load"].get(SUMMARY_AGENTS, {})):
+            speed = agents_speed(result, *servers)
+            result = result | {key: speed.median, "spread": result["spread"] | {key: speed.spread}}
+            ratios[key] = f"turns with 16 agents {label}"
     slow = {"idle_ms": "cached read, idle, ms", "busy_ms": "beside the agents, ms", "turns_per_s": "turns per second"}
     blocks = [
         "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
@@ -228,7 +238,7 @@ def agents(result: dict) -> list[str]:
         ),
         figures(
             result,
-            *(Row(label, key) for key, label in s3_ratios.items() if key in result),
+            *(Row(label, key) for key, label in ratios.items() if key in result),
             Row("turns with 16 agents, S3 with locks in memory / no storage", "s3_over_memfs"),
             Row("turns with 16 agents on a disk, default settings / upstream", "disk_over_upstream"),
             Row("share of cached reads that need no thread beside a writer, worst set-up", "inline_beside_writer"),
@@ -493,6 +503,7 @@ def rclone(result: dict) -> list[str]:
 
 def mount(result: dict) -> list[str]:
     names = {"ragfs": "RAGFS", "exclusive": "`--exclusive`", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
+    result = result | {"untar_speedup": result["ms"]["untar"]["rclone"] / result["ms"]["untar"]["ragfs"]}
     return [
         f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
         f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
@@ -501,6 +512,7 @@ def mount(result: dict) -> list[str]:
             Row("warm reads, speed-up over rclone", "warm_read_speedup"),
             Row("warm `rg`, speed-up over rclone", "warm_rg_speedup"),
             Row("cold `rg`, speed-up over rclone", "cold_rg_speedup"),
+            Row("`tar -x`, speed-up over rclone", "untar_speedup"),
             Row("requests of a cold `find`", "cold_find_requests"),
             Row("requests of all warm passes", "warm_requests"),
             Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local"),

@@ -2,10 +2,14 @@
 
 import json
 
+import pytest
+
 import report
 import report_sections
 from agents_servers import VARIANTS
 from paired import MIN_PLOTTED_ROUNDS
+from report_speed import Speed, agents_speed, verdict
+from report_summary import RATIOS, speed_of
 
 
 def test_pages_are_generated():
@@ -27,3 +31,33 @@ def test_each_value_of_the_chart_has_enough_samples():
         for name, row in rows.items()
     }
     assert min(samples.values()) >= MIN_PLOTTED_ROUNDS, samples
+
+
+def test_the_summaries_omit_no_row():
+    entries = json.loads(report.RESULTS.read_text())["benchmarks"]
+    assert [(ratio.label, ratio.peer) for ratio in RATIOS if not speed_of(ratio, entries)] == []
+
+
+@pytest.mark.parametrize(
+    ("speed", "text"),
+    [
+        (Speed(0.998), "same"),
+        (Speed(1.004), "same"),
+        (Speed(0.99), "0.990×, **slower**"),
+        (Speed(1.01), "1.01×"),
+        # With these quartiles, two standard errors are 3.8 % in 25 rounds, and 1.9 % in 100 rounds.
+        (Speed(0.97, [0.92, 1.02], 25), "same"),
+        (Speed(0.97, [0.92, 1.02], 25).inverse(), "same"),
+        (Speed(0.96, [0.92, 1.02], 25), "0.960×, **slower**"),
+        (Speed(0.97, [0.92, 1.02], 100), "0.970×, **slower**"),
+        (Speed(0.97, [0.92, 1.02], 100).inverse(), "1.03×"),
+    ],
+)
+def test_only_a_difference_within_the_error_is_called_same(speed, text):
+    assert verdict(speed) == text
+
+
+def test_agents_are_compared_with_the_fastest_peer_round_by_round():
+    rounds = {"ours": [10, 20, 90], "slow": [1, 1, 1], "fast": [20, 10, 30]}
+    rows = {name: {"turns_per_s": sorted(rates)[1], "rounds": rates} for name, rates in rounds.items()}
+    assert agents_speed({"load": {"16": rows}}, "ours", "slow", "fast") == Speed(2, [1.25, 2.5], 3)
