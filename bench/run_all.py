@@ -23,7 +23,7 @@ def git(*arguments: str) -> str:
 
 def commit() -> str:
     """The measured commit, with "-modified" if a tracked file other than the generated results has changed."""
-    generated = (report.RESULTS, report.CHART, report.AGENTS_CHART, *report.INTRODUCTIONS)
+    generated = (report.RESULTS, report.CHART, report.AGENTS_CHART, *report.INTRODUCTIONS, *report.READMES)
     outputs = [f":!{path.relative_to(report.ROOT)}" for path in generated]
     is_modified = git("status", "--porcelain", "--untracked-files=no", "--", ".", *outputs)
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("-modified" if is_modified else "")

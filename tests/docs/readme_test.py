@@ -8,6 +8,7 @@ import pytest
 
 from harness.support import ROOT
 from pages import blocks
+from report_baselines import NOT_MEASURED, baselines, cells, with_figures
 
 ENGLISH, CHINESE = ROOT / "README.md", ROOT / "README_CN.md"
 
@@ -17,6 +18,10 @@ def examples(page: Path) -> list[tuple[str, str]]:
     return [
         (block.language, re.sub(r" +# .*", "", block.text)) for block in blocks(page) if block.language != "mermaid"
     ]
+
+
+def results() -> dict:
+    return json.loads((ROOT / "bench/results.json").read_text())["benchmarks"]
 
 
 def prose(page: Path) -> str:
@@ -35,7 +40,7 @@ def test_sentences_have_the_same(pattern):
 
 @pytest.mark.parametrize("page", [ENGLISH, CHINESE], ids=["english", "chinese"])
 def test_figures_are_the_measured_ones(page):
-    rows = json.loads((ROOT / "bench/results.json").read_text())["benchmarks"]["openviking"]["result"]["rows"]["s3"]
+    rows = results()["openviking"]["result"]["rows"]["s3"]
     read_ms, message_ms = rows["read"]["median_ms"], rows["session_add_message"]["median_ms"]
     figures = [
         f"{read_ms['ours_default']:.1f} ms",
@@ -44,3 +49,18 @@ def test_figures_are_the_measured_ones(page):
         f"{message_ms['upstream_default'] / 1000:.1f} s",
     ]
     assert [figure for figure in figures if f" {figure}" not in prose(page)] == []
+
+
+def test_tables_have_the_stored_figures():
+    assert baselines(results())[0] in ENGLISH.read_text(), "run bench/report.py"
+    assert CHINESE.read_text() == with_figures(CHINESE.read_text(), results()), "run bench/report.py"
+
+
+def test_each_row_of_the_table_was_measured_in_one_run():
+    missing = [label for label, row in cells(results()).items() if row == NOT_MEASURED]
+    assert missing == [], "run bench/run all --quick --only openviking agents"
+
+
+def test_only_the_cache_of_upstream_was_stale_with_several_writers():
+    result = results()["multi_writer"]["result"]
+    assert result["stale_reads"] == result["upstream_stale_file_contents"] == 0 < result["upstream_stale_reads"]
