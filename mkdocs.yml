@@ -7,6 +7,7 @@ hooks: [scripts/mkdocs_links.py]
 nav:
   - Overview: index.md
   - scope.md
+  - internals/origins.md
   - limits.md
   - Getting started:
       - getting-started/install.md
@@ -75,4 +76,3 @@ nav:
       - internals/mirror.md
       - internals/formats.md
       - internals/cases.md
-      - internals/origins.md
