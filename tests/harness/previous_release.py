@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.5.0"
-COMMIT = "345e57c8d220370664b4e4b3408ac8a411242522"
+VERSION = "0.6.0"
+COMMIT = "fe687eff81e569f9c62473cb9993867a14e2196d"
 UNUSED_FEATURES = ("CONSOLE", "GIT")
 
 
