@@ -11,6 +11,7 @@
 #include "ragfs/runtime/setup/factories.h"
 #include "tests/contract/measuring_provider.h"
 #include "tests/redis/redis_fixture.h"
+#include "tests/redis/redis_groups.h"
 
 namespace ragfs::redis_test {
 namespace {
@@ -67,6 +68,54 @@ TEST(RedisConfigured, EntriesHaveTheNamespaceAndTheTtl) {
   const int ttl_s = std::stoi(server.cli({"TTL", key}));
   EXPECT_GT(ttl_s, 3'000);
   EXPECT_LE(ttl_s, 3'600);
+}
+
+TEST(RedisConfigured, LargeFilesAndBypassedPathsAreNotStored) {
+  const RedisServer server;
+  Config config = configured("endpoints: ['" + server.endpoint() + "'], key_prefix: p");
+  config.cache.failure_mode = "strict";  // so that each write waits for its put
+  config.cache.max_file_size_bytes = 4;
+  config.cache.bypass_prefixes = {"/m/bypassed"};
+  const std::unique_ptr<Instance> instance = Instance::open(config).value();
+  ASSERT_TRUE(write_file(*instance, "/m/bypassed"));
+  ASSERT_TRUE(instance->fs().write(Context(), PathView::from_normal("/m/large"), "12345", 0, WriteFlag::create));
+  EXPECT_EQ(server.cli({"KEYS", "p:file:*"}), "");
+  ASSERT_TRUE(write_file(*instance, "/m/f"));
+  EXPECT_NE(server.cli({"KEYS", "p:file:*"}), "");
+}
+
+// Puts enough keys to reach every node of a cluster. Returns the first error, or "stored".
+std::string put_with_settings(const std::string& endpoint, const std::string& settings) {
+  const auto provider = open_provider(configured("endpoints: ['" + endpoint + "'], " + settings).cache);
+  if (!provider) return provider.error().message;
+  for (int i = 0; i < 20; ++i) {
+    if (const Result<void> stored = put(**provider, i); !stored) return stored.error().message;
+  }
+  return "stored";
+}
+
+TEST(RedisConfigured, UsesTheTlsSettings) {
+  RedisServer::Options options;
+  options.tls = true;
+  const RedisServer server(options);
+  const std::string ca_file = server.dir() / "ca.crt";
+  const std::string trusted = "tls_ca_file: '" + ca_file + "'";
+  const std::string other_name = trusted + ", tls_server_name: example.org";
+  EXPECT_EQ(put_with_settings(server.endpoint(), trusted), "stored");
+  const std::string rejected = put_with_settings(server.endpoint(), other_name);
+  EXPECT_TRUE(rejected.contains("certificate was rejected")) << rejected;
+  EXPECT_EQ(put_with_settings(server.endpoint(), "tls_insecure_skip_verify: true"), "stored");
+}
+
+TEST(RedisConfigured, UsesSentinelMode_INTEGRATION) {
+  const SentinelGroup group;
+  const std::string settings = std::string("mode: sentinel, master_name: ") + SentinelGroup::kName;
+  EXPECT_EQ(put_with_settings(group.endpoints().front(), settings), "stored");
+}
+
+TEST(RedisConfigured, UsesClusterMode_INTEGRATION) {
+  const ClusterGroup group(/*tls=*/false, ClusterGroup::kPrimaries);
+  EXPECT_EQ(put_with_settings(group.endpoints().front(), "mode: cluster"), "stored");
 }
 
 // The server has no replica, so it can confirm no put.
