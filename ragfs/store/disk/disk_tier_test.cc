@@ -393,6 +393,18 @@ TEST_F(DiskTierTest, ReadOnlyFileSystemFencesAndStopsAllCalls) {
   EXPECT_EQ(files_.calls_except("close"), 0);
 }
 
+// The write has already checked that the disk is usable, so only DiskIo can stop its remaining system calls.
+TEST_F(DiskTierTest, FenceStopsARunningWrite) {
+  start();
+  files_.add(Fault("pwrite").run([this] {
+    tier_->fence().fence("operator", DiskOp::write, EIO);
+    files_.reset_calls();
+  }));
+  EXPECT_FALSE(write({record("a", "1")}).has_value());
+  EXPECT_TRUE(tier_->fence().fenced());
+  EXPECT_EQ(files_.calls_except("close"), 0);
+}
+
 // The next two tests disable a FenceRule to show that it is needed.
 TEST_F(DiskTierTest, WithoutTheRuleAFencedDirectoryIsStillRead) {
   start();
