@@ -92,9 +92,9 @@ void NodeTable::erase_path(const Node& node) {
 
 void NodeTable::unlink_nodes(PathView path) {
   for (const Node& node : within(path)) {
-    // Marking a file as removed discards its pending changes. Do not do that to a file in use that another host has
-    // already moved or replaced, because our removal has then deleted some other file. This also covers every file
-    // below `path`: a directory can be removed only if it is empty in the backend, so those files had already left it.
+    // Marking a file as removed discards its pending changes. Skip a file in use that another host has already moved
+    // or replaced, because that file was no longer at the path that we have removed. Also skip every file in use below
+    // `path`: a directory can be removed only if it is empty in the backend, so those files had already left it.
     const bool is_elsewhere = node.file && (node.path.view() != path || node.file->has_lost_path());
     if (is_elsewhere && node.file->is_in_use()) continue;
     if (node.file) node.file->on_unlinked();

@@ -19,8 +19,9 @@ namespace {
 constexpr int64_t kRacyNs = 2'000'000'000;
 constexpr size_t kMaxSlotProbes = 32;
 constexpr uint64_t kSlotUsedFlag = 1;
-// Used in place of an ObjectKind in the key of a special slot. That slot records that the backend has verified the
-// content of an entry whose version alone is no proof, because it was cached right after a change (is_racy()).
+// If a file was cached right after a change (is_racy()), an unchanged version does not prove that its content is
+// unchanged. A separate slot records that the backend has verified the content of such an entry. The key of that slot
+// has this value in place of an ObjectKind.
 constexpr uint64_t kContentProof = 0x100;
 
 // Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.

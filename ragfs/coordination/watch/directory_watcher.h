@@ -47,7 +47,8 @@ struct WatchHandlers {
   std::function<std::optional<Path>(PathView path)> busy_directory = {};
   // Optional, and called from any thread. Returns this process's position in the invalidation log, or 0 if it is
   // unknown. on_change defers a change until the intent of a mutation has ended, which moves that position. While the
-  // position is unchanged and not 0, catch_up() therefore does not wait for another delivery of the deferred changes.
+  // position is unchanged and not 0, on_change would thus only defer the same changes again, so catch_up() does not
+  // wait for the watcher to pass them to on_change once more.
   std::function<uint64_t()> log_position = {};
 };
 
