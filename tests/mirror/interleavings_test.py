@@ -84,6 +84,27 @@ def test_loss_while_a_moved_directory_is_copied(gated, gate, start):
     assert files.items() <= files_of(new_machine).items()
 
 
+def test_loss_after_a_move_by_copying_and_removing(start):
+    """This is how OpenViking moves. The primary loses the new files before the mirror has seen them."""
+    primary, backup = Directory(), Directory()
+    kept, files = numbered("kept", 20), numbered("docs", 20)
+    process = filled(start, primary, backup, kept | files)
+    with backup.outage():
+        for name, data in numbered("moved", 20).items():
+            process("store", f"/local/{name}", data)
+        process("rm", "/local/acme/docs", True)
+        primary.delete_tree("acme")
+    process.wait_for_problem("has lost")
+    process.stop()
+
+    storages = (Directory(), backup)
+    printed = command(storages, "backup", "restore", "/", "--no-trash", "--overwrite")
+    [advice] = re.findall(r"also run `ragfs (.*)`", printed)
+    command(storages, *advice.split())
+    command(storages, "backup", "take-over")
+    assert files_of(storages[0]) == kept | files
+
+
 @pytest.mark.parametrize(
     "has_earlier_copies, cause",
     [(False, "removal"), (True, "removal"), (True, "loss"), pytest.param(False, "loss", marks=pytest.mark.full)],

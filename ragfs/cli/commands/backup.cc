@@ -1,4 +1,5 @@
 // The `backup` commands: verify, restore, take-over and empty-trash.
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -298,6 +299,7 @@ class RestoreReport {
     if (source) {
       trees.backup = source;
       RAGFS_RETURN_IF_ERROR(check_complete(*sources.front(), *trees.backup->raw, root));
+      if (!options_.uses_trash) RAGFS_RETURN_IF_ERROR(warn_of_interrupted_moves(mount, root, *trees.backup->raw));
       if (is_new_tree)
         RAGFS_RETURN_IF_ERROR(restrict_tree(sources.front()->options().primary_host_path, *trees.backup));
       warn_of_other_owner(sources.front()->options().primary_host_path);
@@ -322,6 +324,24 @@ class RestoreReport {
     report_incomplete(subject_of(source.status()) +
                       " has not received all files of its primary; run `ragfs backup verify --repair` there if it "
                       "still exists, or also restore --from another backup");
+    return {};
+  }
+
+  // OpenViking moves a file by copying it and removing the original. If the primary then loses the new file before the
+  // mirror has copied it, the mirror still applies the removal, so the file's only copy is in the trash. That copy
+  // looks like the copy of any other removed file, so the user must decide whether to restore it.
+  Result<void> warn_of_interrupted_moves(const MountStatus& mount, PathView root, FileSystem& backup) {
+    constexpr std::time_t kMarginS = 3'600;  // the hold begins only after a full comparison, which can take long
+    RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context_, backup));
+    if (!record.is_held()) return {};
+    const std::tm since = fmt::gmtime(record.header.held_at_ns / 1'000'000'000 - kMarginS);
+    const std::string path = root.is_root() ? mount.path : path_in_tree(mount.path, root);
+    console_.warn(kBackupRestore,
+                  fmt::format("the backup is on hold because its primary has lost files. Files that OpenViking was "
+                              "moving during that loss may be only in the trash. To restore them, together with the "
+                              "other files that were removed since an hour before the hold, also run `ragfs backup "
+                              "restore {} --trash-since {:%FT%R}`",
+                              path, since));
     return {};
   }
 
