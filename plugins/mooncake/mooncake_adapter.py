@@ -336,10 +336,11 @@ class Store:
         # The master keeps one SSD copy of an object. While it lists ours, it ignores those that our successor reports.
         has_disk = self.candidates and not self.candidates.unmounted
         is_master_up = not has_disk or self.client.unmount_local_disk_segment(0) == 0
-        if has_disk and is_master_up:
-            self.handover.remove_marker()
         if self.segment_ids and is_master_up:
             self.client.unmount_and_free_segment(self.segment_ids)
+        # Remove the marker last. If the host ends earlier, its successor must wait for the master to forget it.
+        if has_disk and is_master_up:
+            self.handover.remove_marker()
         if not (self.abort_guard and self.abort_guard.has_blocked_thread):  # close() would wait for that thread
             self.client.close()
 

@@ -145,6 +145,7 @@ def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site, client_ttl_s
     if "node" in victims:
         storage.process.kill()
         storage.restart()
+    if victims == "node and host":  # a host that outlives its node stops in order, so its successor need not wait
         wait_for("the reason for the wait", lambda: "forget the old process" in json.dumps(storage.get("health")))
     wait_for("a new host", lambda: storage.get("cache/stats")["provider_metrics"].get("host_pid", crashed) != crashed)
     if client_ttl_s < 3600:  # otherwise the health check keeps reporting the segment of the crashed host
