@@ -17,6 +17,7 @@ REPLIES = {
 REFUSALS = {
     "ExpiredToken": error_reply(400, "ExpiredToken"),
     "InvalidAccessKeyId": error_reply(403, "InvalidAccessKeyId"),
+    "AccessDenied": error_reply(403, "AccessDenied"),
 }
 
 

@@ -176,7 +176,8 @@ def test_the_limits_of_the_wait(minio, tmp_path, monkeypatch):
                 with pytest.raises(RuntimeError):
                     node.call("write", "/local/f", b"new")
                 assert time.monotonic() - started < PROMPT_S
-                wait_for(lambda: "name=/local state=down" in node.log(), node.log, PROMPT_S)
+                state = 'degraded reason="the credentials' if kind == "AccessDenied" else "down"
+                wait_for(lambda: f"name=/local state={state}" in node.log(), node.log, PROMPT_S)
                 assert "long_outage" not in node.log()
             wait_for(lambda: "action=long_outage" in node.log(), node.log)
             [line] = [line for line in node.log().splitlines() if "action=long_outage" in line]

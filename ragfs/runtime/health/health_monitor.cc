@@ -112,7 +112,8 @@ class HealthMonitor::StateLog {
 
   // OpenViking neither retries nor acknowledges a job whose failure it cannot record, and it skips a file that it
   // cannot read. A refusal, as of expired credentials, fails calls at once, so this reports every recovery from
-  // the state `down` as well.
+  // the state `down` as well. A policy that denies every request has the same effect. The health check cannot tell it
+  // from a policy that denies only the mount's root, so the end of any denial of the root is reported too.
   void write_long_outage(const HealthReport& report) {
     const std::vector<MountStatus> mounts = instance_.mounts();
     const auto storage = std::ranges::find_if(mounts, &MountStatus::is_openviking_storage);
@@ -138,7 +139,10 @@ class HealthMonitor::StateLog {
     });
     if (health == report.components.end()) return;
     const bool was_down = std::exchange(is_storage_down_, health->state == HealthState::down);
-    if (was_down && !is_storage_down_) write_advice("the storage was down and has recovered");
+    const bool was_denied = std::exchange(is_storage_denied_, health->degradation == Degradation::denied_root);
+    if (is_storage_down_) return;
+    if (was_down) return write_advice("the storage was down and has recovered");
+    if (was_denied && !is_storage_denied_) write_advice("the storage has denied access for a while");
   }
 
   // A recovery is a warning too, so that it appears in every log that shows the degraded state.
@@ -155,6 +159,7 @@ class HealthMonitor::StateLog {
   const Instance& instance_;
   bool is_down_ = false;
   bool is_storage_down_ = false;
+  bool is_storage_denied_ = false;
   bool is_in_long_outage_ = false;
   uint64_t breaker_openings_ = 0;
 };

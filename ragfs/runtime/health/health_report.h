@@ -22,7 +22,7 @@ std::string_view name_of(ComponentKind kind);
 std::string_view name_of(HealthState state);
 
 // The causes of the state `degraded` that callers tell apart.
-enum class Degradation : uint8_t { other, failing_writes, revalidating, second_writer };
+enum class Degradation : uint8_t { other, denied_root, failing_writes, revalidating, second_writer };
 
 struct ComponentHealth {
   ComponentKind kind = ComponentKind::mount;

@@ -59,6 +59,7 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
               "stop the other server, or give all of them the pathlock.provider \"filesystem\"");
   }
   if (is_restricted) {
+    health.degradation = Degradation::denied_root;
     return as(degraded, "the credentials may not list the mount's root", failure->text(),
               "allow s3:GetObject and s3:ListBucket on the mount's prefix");
   }

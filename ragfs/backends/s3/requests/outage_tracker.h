@@ -21,11 +21,12 @@ class OutageTracker {
   // For any response that is not a failure of the store.
   void on_response() {
     began_ns_ = 0;
-    is_rejected_ = false;
+    is_refused_ = false;
     on_store_identified();
   }
-  // After on_response(), if that response has rejected the credentials. This gets no budget, but status() shows it.
-  void on_credentials_rejected() { is_rejected_ = true; }
+  // Call this after on_response(), if that response has rejected the credentials or denied access. Such a refusal is
+  // not retried, but status() shows it until the next response, so that the health monitor checks the store.
+  void on_refused() { is_refused_ = true; }
   // For a failure that only a store sends, such as SlowDown.
   void on_store_identified() { is_store_identified_ = true; }
   // Until then, a failure more likely means a wrong endpoint than an outage.
@@ -51,7 +52,7 @@ class OutageTracker {
   }
 
   OutageStatus status(int64_t now_ns) const {
-    return {.is_ongoing = began_ns_ != 0 || is_rejected_, .was_long = now_ns < long_until_ns_};
+    return {.is_ongoing = began_ns_ != 0 || is_refused_, .was_long = now_ns < long_until_ns_};
   }
 
  private:
@@ -59,7 +60,7 @@ class OutageTracker {
   std::atomic<int64_t> began_ns_{0};  // 0 if there is no outage
   std::atomic<int64_t> last_failure_ns_{0};
   std::atomic<int64_t> long_until_ns_{0};
-  std::atomic<bool> is_rejected_{false};
+  std::atomic<bool> is_refused_{false};
   std::atomic<bool> is_store_identified_{false};
 };
 

@@ -77,6 +77,8 @@ bool rejects_credentials(const S3Response& response) {
   return code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" || is_token_error(code);
 }
 
+bool denies_access(const S3Response& response) { return response.error && response.error->code == "AccessDenied"; }
+
 bool is_slow_down(const S3Response& response) {
   return response.status == 503 && response.error && response.error->code.starts_with("SlowDown");
 }
@@ -331,7 +333,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   track_response(pending, response);
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if (response.status == 401 || response.status == 403) ++stats.denied;
-  if (rejects_credentials(response)) endpoint_->outage.on_credentials_rejected();
+  if (rejects_credentials(response) || denies_access(response)) endpoint_->outage.on_refused();
   if (fall_back(pending, response) || correct_auth(pending, response)) {
     return pending.on_retry(AttemptEnd::not_started, /*due_ns=*/0);  // the cause is removed, so it needs no backoff
   }
