@@ -97,7 +97,8 @@ class LockFileIo {
   // Searches for another owner's lock on the path of any target, or for another owner's tree lock on an ancestor of
   // such a path. Reads each lock file once. Skips a target's own lock file in two cases: if the target has
   // `is_presumed_absent` set, or if we have created that file, which check_created() then reads.
-  // Errors: those of the storage, and internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
+  // Errors: internal `lock I/O error: ...` as usual, and internal `invalid lock token: ...` if a lock file is damaged
+  // and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
   // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
   LockOutcome find_below(const std::string& dir, std::string_view owner, StaleTokens stale = StaleTokens::remove);
