@@ -182,9 +182,10 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
 InvalidationLog* IntentLock::log() const {
   const LogGrant& grant = intent_.session->grant;
   if (grant.log != nullptr) return grant.log.get();
-  // This epoch has no invalidation log, so the intent was appended to lock_log, a log that serves only for locks. `gap`
-  // tells whether that append has succeeded: we read lock_log from position 0, so every real reply has `gap` set,
-  // whereas a failed append leaves an empty reply. After a failure, the mutation has no lock.
+  // This epoch has no invalidation log, so the intent was sent to lock_log, a log that serves only for locks. The
+  // mutation has a lock only if that append has succeeded, which the reply's flag `gap` shows. The flag normally means
+  // that the reader has missed entries. We read lock_log from position 0, so every real reply has the flag set, whereas
+  // a failed append leaves an empty reply without it.
   return intent_.reply.gap ? grant.lock_log.get() : nullptr;
 }
 

@@ -139,7 +139,8 @@ class LogFollower {
   void require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
   void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
-  // Ends the revalidation of every hit that set_unwatched() has started, if the time `until` of that call has passed.
+  // set_unwatched() can start a mode in which every hit is revalidated until the time `until`. If that time has passed,
+  // this method ends the mode and requests a new floor.
   void expire_unwatched();
 
   // --- Status ---

@@ -393,8 +393,9 @@ Result<void> File::check_outcome(PathView path) {
   RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
   if (follows_failure) return match_version(path, tree_.stat_uncached(path));
   const Result<FileInfo> found = tree_.stat(path);
-  // A stat that was answered from a cached listing may have no version. Ask the backend in that case, because a chmod
-  // to the same mode changes only the version.
+  // If the stat has no version, which can happen if a cached listing has answered it, ask the backend. We need the
+  // version to see the result of our own change: a chmod to the file's present mode may create a new version, although
+  // the size, time and mode stay the same.
   return match_version(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
 }
 

@@ -71,8 +71,9 @@ class RemovalLog {
   Result<std::string> begin(const Context& ctx, Removal removal);
   // Call this after the mutation has returned and its paths have been queued in the mirror.
   void end(const std::string& name);
-  // Ends the current series, which is the sequence of records whose order is known. Call this before end() if the
-  // mutation has failed: it may have left files at its path, so later records must not assume that it has succeeded.
+  // Makes the next record begin a new series. Call this before end() if the mutation has failed. Within a series,
+  // RemovalIndex::trace() assumes that a mutation had succeeded before a later one on an overlapping path began. That
+  // is not true of a failed mutation, which may have left files at its path.
   void end_series();
   // Deletes the record. Call this instead of end() if the mutation has failed without any effect.
   void cancel(const Context& ctx, const std::string& name);

@@ -25,8 +25,9 @@ constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
 // After an outside change, the tree is listed twice, to find out whether the other program is still writing. The pause
 // between the two listings is just over a minute, so that a program that runs once a minute writes during the pause.
 constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;
-// A scan of the whole tree may send at most this many listing requests per cached entry. A larger scan is not worth its
-// cost, because it saves only one version check per entry. In S3, two listing requests cost as much as 25 such checks.
+// A scan of the whole tree may send at most this many listing requests per cached entry, so that a node with few
+// entries does not list a large tree. The limit only excludes extreme cases. A scan within it can still cost more than
+// the version checks that it saves, which are at most one per entry.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 

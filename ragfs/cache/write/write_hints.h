@@ -30,11 +30,12 @@ class WriteHints {
   // except for those that another mutation may have made false since this object was constructed. For example, the
   // intent may have had to wait for a rename to this path.
   CreationHints hints() const;
-  // Call this after appending the intent. Returns the cached state and version of the file that the write replaces,
-  // which the backend may send as the condition of its first PUT. If the caller has its own `condition`, the version is
-  // returned only if the entry needs no revalidation and no mutation has changed the file since. The reason is that a
-  // PUT with an outdated version does not always fail: all empty files have the same ETag, and MinIO ignores the PUT's
-  // condition if the file is missing.
+  // Call this after appending the intent. Returns the cached state and version of the file that the write replaces. The
+  // backend may use that version in the If-Match header of its first PUT. If the caller has requested a conditional
+  // write (`condition` is set), a cached version is returned only if it is known to be current: the entry needed no
+  // revalidation, and no mutation has changed the file since this object was constructed. An outdated version could let
+  // the write succeed although `condition` is false, because If-Match does not always reject it: all empty files have
+  // the same ETag, and MinIO ignores the header if the file is missing.
   CachedTarget target(const VersionCondition& condition) const;
   // Call this after the mutation. hints() may have relied on a cached listing whose age requires a revalidation. In
   // that case, this method queues a background revalidation of the listing, as a read of the listing would.

@@ -130,8 +130,9 @@ class RecordLogSource final : public LogSource {
 
   bool note_write() override {
     written_at_ns_.store(now_ns(), std::memory_order_relaxed);
-    // A short-lived command must call acquire() for its first write. Such a command never changes the epoch record
-    // while it only reads, so it may still have to create the record.
+    // A short-lived command does not create or change the epoch record while it only reads, so the record may still be
+    // missing at its first write. Return true until a write has been granted. That makes the writer call acquire(),
+    // which creates the record if necessary.
     return options_.is_short_lived && !has_granted_write_;
   }
 
@@ -353,9 +354,10 @@ class RecordLogSource final : public LogSource {
   // not counted in EpochRecord::failures, because it is normal: after every restart of a container, the record still
   // names the shared-memory log of the old container.
   std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    // A process without a Redis setting normally leaves a Redis log in place, because the users of that log may only be
-    // idle. The exception is a process that has had a working log before. The users of Redis have displaced that log,
-    // so the process asks whether they still need theirs.
+    // A process without a Redis setting normally does not challenge a Redis log, because the users of that log may only
+    // be idle. It does so only if it has had a working log before, which the Redis log has since replaced. To get a
+    // usable log again, it then sets `challenged` in the epoch record like any other reader, and proposes its own log
+    // if no user of the Redis log clears the flag.
     const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
     if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
     if (current.challenged) {

@@ -230,9 +230,9 @@ class FileLockStore final : public LockStore {
   // token to other processes, by removing the suffix that names this process. The suffix stays if this process got the
   // token through an earlier handoff and another of its jobs still uses it, because that job would lose the lock.
   Parked park_reference(File& file);
-  // Completes a handoff once no job of this process uses `file`: removes the suffix that names this process from the
-  // token, so that another process can take it over. park_reference() leaves that suffix if the token is still in use
-  // or the disk is full.
+  // Completes a handoff that park_reference() could not complete, because another job still used the token or the disk
+  // was full. The token then still has the suffix that names this process. If no job of this process uses `file` any
+  // more, this method removes that suffix, so that another process can take the token over.
   void finish_parking(File& file);
   // Takes or renews the substitute: the kernel lock that replaces `file` while the disk is full. Returns true on
   // success.
