@@ -10,7 +10,7 @@
 #include <list>
 
 #include "ragfs/base/thread.h"
-#include "tests/locks/simulated_process.h"
+#include "tests/locks/lock_world.h"
 #include "tests/support/run_length.h"
 #include "tests/support/seed.h"
 
@@ -169,6 +169,18 @@ TEST(LockSimulationOfOneFault, StallsNoProcessIfTheStoreEnforcesAllConditions_IN
     }
   }
   EXPECT_GT(arrived_late, 0U);
+}
+
+// S3 moves a directory into one that contains a lock file when it resumes an interrupted move.
+TEST(LockSimulationOfAMove, TheMoverKeepsItsLockOfTheTarget_SEEDED) {
+  for (const EnforcedConditions conditions :
+       {EnforcedConditions::none, EnforcedConditions::of_puts, EnforcedConditions::all}) {
+    LockWorld world(seed_of_run(), {.conditions = conditions});
+    const LockWorld::Held held = world.acquire(0, {of_lock_set("/m/a/d", true), of_lock_set("/m/a/n", true)});
+    ASSERT_TRUE(world.remove_locked(held, "/m/a/d", "/m/a/n"));
+    EXPECT_TRUE(world.check(held));
+    EXPECT_FALSE(world.acquire(1, {of_lock_set("/m/a/n/f", false)}));
+  }
 }
 
 class LockSimulationOfARestart : public testing::Test {

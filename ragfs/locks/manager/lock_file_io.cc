@@ -241,6 +241,11 @@ bool LockFileIo::is_key_prefix(std::string_view path) const {
   return location && location->backend->traits().has_prefix_directories() && !location->within().is_root();
 }
 
+bool LockFileIo::is_in_object_store(std::string_view path) const {
+  const auto location = locate(path);
+  return location && location->object_locks() != nullptr;
+}
+
 bool LockFileIo::is_known_directory(std::string_view path) const {
   const auto location = locate(path);
   if (!location || !location->backend->traits().has_prefix_directories()) return false;

@@ -69,6 +69,8 @@ class LockFileIo {
   // Whether `path` is strictly below the root of a mount whose directories are only key prefixes, as in S3. Only for
   // such a directory is it certain that a successful removal has deleted all lock files inside it.
   bool is_key_prefix(std::string_view path) const;
+  // Whether the backend of `path` has ObjectLockSupport.
+  bool is_in_object_store(std::string_view path) const;
   // Returns the mounts strictly below `path` that other processes can reach.
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.

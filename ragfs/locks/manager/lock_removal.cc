@@ -102,7 +102,10 @@ bool FileLockStore::Removal::remove_lock_files() {
 }
 
 void FileLockStore::Removal::renamed_to(PathView target) {
-  if (target.text() == dir_) return;
+  if (files_.empty() || target.text() == dir_) return;
+  // A move in an object store does not copy lock files. If `target` contains a lock file of the same owner, that file
+  // is therefore the owner's lock of `target`, which must stay. S3 allows such a target when it resumes a move.
+  if (store_->io_.is_in_object_store(dir_)) return;
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*store_, *file);
     (void)store_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);

@@ -1,4 +1,5 @@
 // ObjectLockSupport: the shortcuts that an object store offers for lock files (BackendServices::object_locks).
+// A backend that offers them must also delete the lock files of a renamed directory, instead of copying them.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
