@@ -111,6 +111,7 @@ class ReferenceModel : public MountTest {
     Descriptor descriptor;
     bool appends;
     OwnedFd model;
+    bool has_failed_flush = false;
     Caller caller() const { return {kThread, descriptor.writer}; }
   };
 
@@ -187,14 +188,18 @@ class ReferenceModel : public MountTest {
     EXPECT_TRUE(!succeeded(data, "read") || data->view() == contents_of(file.model.get()));
   }
 
-  void flush(const OpenFile& file, FlushCause cause) {
+  void flush(OpenFile& file, FlushCause cause) {
     const auto call = cause == FlushCause::close ? &Operations::close : &Operations::sync;
+    // A close makes only one attempt if an fsync of the same open file has failed and the upload is still failing.
+    const bool has_reported_outage = file.has_failed_flush && parts_->nodes.get(file.id)->file->status().is_failing;
+    const bool must_retry = cause == FlushCause::close && !has_reported_outage;
     Result<void> flushed = (operations().*call)(file.id, file.caller());
     // Without another writer, the data is stored once even if the mount cannot know that.
     if (failed_with(flushed, ErrorCode::io) && unknown_appends(file.id) > 0) {
       flushed = (operations().*call)(file.id, file.caller());
     }
-    EXPECT_TRUE(flushed || flushed.error().code != ErrorCode::network || cause == FlushCause::sync) << "no retry";
+    EXPECT_FALSE(must_retry && failed_with(flushed, ErrorCode::network)) << "no retry";
+    if (!flushed) file.has_failed_flush = true;
     if (!succeeded(flushed, "flush")) return;
     for (const auto& [name, id] : nodes_) {
       if (id == file.id) expect_stored(name);
@@ -248,7 +253,7 @@ class ReferenceModel : public MountTest {
 
   void use_descriptor() {
     std::swap(files_[below(files_.size())], files_.back());
-    const OpenFile& file = files_.back();
+    OpenFile& file = files_.back();
     history_ += fmt::format(" node {}", file.id);
     switch (below(file.descriptor.access == Access::read ? 4 : 11)) {
       case 0:
