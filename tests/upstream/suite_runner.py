@@ -35,6 +35,13 @@ EDITS = [
         "pending_messages = [",
         'await _wait_for_task(client, commit_resp.json()["result"]["task_id"]); pending_messages = [',
     ),
+    # The fixture returns while OpenViking still refreshes the summaries of the resource's parent. That job holds path
+    # locks, so a test that locks the parent at once would sometimes get status 409, on either module.
+    (
+        "server/conftest.py",
+        'yield client, result.get("root_uri", "")',
+        'await service.resources.wait_processed(); yield client, result.get("root_uri", "")',
+    ),
     # These read an archive's .done as soon as its task is completed, but OpenViking writes that file afterwards.
     ("session/test_session_commit.py", *WAIT_FOR_WORK),
     ("session/test_session_context.py", *WAIT_FOR_WORK),
