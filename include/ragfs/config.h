@@ -49,13 +49,15 @@ struct S3Section {
   // Not in the file: secrets that a program passes directly. They override the fields above and are never printed.
   std::string given_secret_access_key;
   std::string given_session_token;
+  // Not in the file: ov.conf has `"prefix": null`, which OpenViking's own module turns into the prefix "None".
+  bool prefix_is_null = false;
   friend bool operator==(const S3Section&, const S3Section&) = default;
 };
 
 // The database of a sqlfs mount (docs/guides/sql.md). Names match upstream RAGFS.
 struct SqlSection {
   std::string backend = "sqlite";
-  std::string db_path;  // sqlite: the file; "" = in memory
+  std::string db_path;  // sqlite: the file, or ":memory:"
   std::string host = "127.0.0.1";
   int64_t port = 0;  // 0 = the database's default port
   std::string user;
@@ -103,7 +105,7 @@ struct MountConfig {
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
   // Revalidate entries of this age, for changes made outside RAGFS.
   int64_t revalidate_ms = kDefaultRevalidateMs;
-  std::optional<bool> exclusive;    // only RAGFS is expected to write the storage; unset = see is_exclusive()
+  std::optional<bool> exclusive;    // no other program writes the storage; unset = false
   std::optional<bool> cached_grep;  // grep reads through the cache; unset = only for s3fs
 
   // Storage that receives a copy of this mount in the background. Each element sets `name`, `type`, the section of that
@@ -115,7 +117,7 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
-  // Not in the file: this is the storage of OpenViking, which changes the default of `exclusive`.
+  // Not in the file: this is the storage of OpenViking.
   bool is_openviking_storage = false;
   // Not in the file: calls wait for the end of a short outage of an s3fs. A backup is repeated later instead.
   bool waits_for_outages = true;
@@ -128,11 +130,8 @@ struct MountConfig {
   bool has_local_dir() const { return type == "localfs"; }
   // Returns whether `exclusive` has an effect on this type of mount.
   bool supports_exclusive() const { return type == "s3fs" || type == "sqlfs" || type == "custom"; }
-  // Returns `exclusive`, or its default. CacheConfig::shared overrides the result.
-  bool is_exclusive() const {
-    const bool is_private = type == "sqlfs" || is_openviking_storage;
-    return supports_exclusive() && exclusive.value_or(is_private && revalidate_ms == kDefaultRevalidateMs);
-  }
+  // Returns whether the user has set `exclusive` and it has an effect. CacheConfig::shared overrides the result.
+  bool is_exclusive() const { return supports_exclusive() && exclusive.value_or(false); }
 };
 
 // Caches the absence of files with these names, in this process only.
@@ -259,7 +258,7 @@ struct YuanrongSection {
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
-// A library with OpenViking's provider interface (docs/guides/provider-library.md).
+// A library with OpenViking's provider interface (docs/guides/engines.md).
 struct DynamicSection {
   std::string library;
   std::string params_file;   // a JSON object for the library; "" = none
@@ -341,7 +340,7 @@ struct LogConfig {
 // The HTTP server (`ragfs serve`).
 struct ServerConfig {
   std::string address = "127.0.0.1:8080";  // HOST:PORT; port 0 = any free port
-  bool insecure = false;                   // allow a non-loopback address without tokens or TLS
+  bool insecure = false;                   // answer anyone without tokens, and on any address without TLS
   bool read_only = false;                  // reject every request that changes files, mounts or the cache
   std::string tokens_env;
   std::string tokens_file;
@@ -367,7 +366,7 @@ struct ServerConfig {
 
 // Settings of the Python module.
 struct PythonConfig {
-  std::string durability = "atomic";             // for mounts that do not set it
+  std::string durability = "sync";               // for mounts that do not set it
   int64_t revalidate_ms = kDefaultRevalidateMs;  // MountConfig::revalidate_ms of all mounts
   std::optional<bool> exclusive;                 // MountConfig::exclusive of all mounts
 
