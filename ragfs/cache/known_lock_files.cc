@@ -153,11 +153,19 @@ bool KnownLockFiles::is_new(PathView file) const {
 }
 
 std::optional<std::optional<FileKind>> KnownLockFiles::last_known_kind(PathView path) const {
-  if (store_ == nullptr || !mount_.ages().is_exclusive() || !mount_.serves(path, ObjectKind::file)) return std::nullopt;
+  if (store_ == nullptr || !mount_.serves(path, ObjectKind::file)) return std::nullopt;
+  const Deadline deadline = Deadline::in_ms(kLockSearchPollTimeoutMs);
+  const CachePath root = mount_.cache_path(PathView());
+  if (!root.make_current(deadline) || !mount_.trusts_log()) return std::nullopt;
   if (path.is_root() || directories_.validity_of(path) != Validity::revalidate_before_serving)
     return FileKind::directory;
-  const auto peek = [&](PathView at, ObjectKind kind) {
-    return reader_.peek(mount_.cache_path(at), kind, Reach::memory, Deadline::in_ms(kLockSearchPollTimeoutMs));
+  // Accept an entry that needs a revalidation only because its path was locked. Reject one that is too old, of another
+  // epoch or below the floor: a lock file inside a directory that has been removed would create that directory again.
+  const auto peek = [&](PathView at, ObjectKind kind) -> std::optional<CacheHit> {
+    std::optional<CacheHit> entry = reader_.peek(mount_.cache_path(at), kind, Reach::memory, deadline);
+    if (!entry || mount_.ages().is_expired(entry->envelope.info.filled_at_ns)) return std::nullopt;
+    if (root.check_subtrees(stamp_of(entry->envelope.info)) == Validity::unconfirmed) return std::nullopt;
+    return entry;
   };
   if (peek(path, ObjectKind::file)) return FileKind::file;
   for (PathView child = path; !child.is_root(); child = child.parent()) {

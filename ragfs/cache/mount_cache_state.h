@@ -100,6 +100,14 @@ class MountCacheState {
   // files and of control files such as `enqueue`. Those files are never stored, so they cannot hit.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
+  // True if the mount has a working log in which all RAGFS writers are expected to announce their mutations. It is
+  // false during an upgrade period, with `shared`, and after the warning `unannounced_writes`. Only while it is true
+  // may the cache save requests of writes (WriteHints) and of path locks (KnownLockFiles). Does no I/O.
+  bool trusts_log() const {
+    const Coordinator& log = *identity_->coordinator;
+    return log.has_working_log() && !log.has_unannounced_writes() && !identity_->shared.load();
+  }
+
   // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
   const AgePolicy& ages() const { return ages_; }
   // True if a listing that was read at `listed_at_ns` (CacheClock::now_ns()) is recent enough to prove that `path` is

@@ -109,6 +109,8 @@ const UnknownOutcomes& Coordinator::unknown_outcomes() const { return parts_->fo
 
 bool Coordinator::has_unannounced_writes() const noexcept { return parts_->follower.has_unannounced_writes(); }
 
+bool Coordinator::has_working_log() const noexcept { return !parts_->follower.is_blocked(); }
+
 const LogView& Coordinator::view() const { return parts_->follower.view(); }
 
 Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,

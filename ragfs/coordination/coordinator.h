@@ -118,6 +118,9 @@ class Coordinator {
   const UnknownOutcomes& unknown_outcomes() const;
   // True if some RAGFS processes are known to write this backend without appending to its invalidation log.
   bool has_unannounced_writes() const noexcept;
+  // False in the mode `revalidate`, which includes an upgrade period. Unlike is_current(), it stays true if a lease has
+  // merely not been renewed yet. Takes no lock.
+  bool has_working_log() const noexcept;
 
   // A mutation that has been announced in the log. If this object is destroyed without commit(), the intent stays open
   // until the log expires it. The object must not outlive its Coordinator.
