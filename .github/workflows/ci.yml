@@ -38,7 +38,7 @@ jobs:
           git config --system safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0  # the upgrade test builds the previous release
+          fetch-depth: 0  # tests build the previous release, and ask which files are newer
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

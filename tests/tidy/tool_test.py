@@ -18,20 +18,13 @@ from pathlib import Path
 import pytest
 
 import source
+from check_new_code import DISABLED_FOR_TESTS
 from harness.support import BUILD, CLANG_BUILD, JOBS, build_with_clang, installed_tool, run
 
 CACHE = Path(
     os.environ.get("RAGFS_TIDY_CACHE")
     or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy"
 )
-DISABLED_FOR_TESTS = [
-    "clang-analyzer-*",
-    "performance-*",
-    "bugprone-narrowing-conversions",
-    "bugprone-unused-return-value",
-    "bugprone-string-constructor",
-    "readability-function-size",
-]
 
 
 @dataclass(frozen=True)
