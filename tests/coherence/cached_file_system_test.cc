@@ -115,7 +115,6 @@ TEST_F(CachedFileSystemTest, CountsSubtreeCommitsAndRejections) {
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/e")));
   EXPECT_EQ(count(CacheCounter::subtree_generation_bump), 2U);
   EXPECT_EQ(count(CacheCounter::subtree_generation_bump_failed), 0U);
-  for (const std::string& key : provider->keys()) EXPECT_FALSE(key.starts_with("subtree:")) << key;
 }
 
 TEST_F(CachedFileSystemTest, MkdirReplacesARemovedFile) {

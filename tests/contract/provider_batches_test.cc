@@ -221,7 +221,7 @@ TEST_P(ProviderCapabilitiesContract, ErasePrefixesErasesAllMatchesOrIsNotSupport
   for (int i = 0; i < 20; ++i) {
     ASSERT_TRUE(put(key("dir:t:a:", i), "matching"));
     ASSERT_TRUE(put(key("file:t:ab:", i), "unrelated"));
-    ASSERT_TRUE(put(key("subtree:t:a:", i), "a record"));
+    ASSERT_TRUE(put(key("other:t:a:", i), "a record"));
   }
   const std::vector<std::string> prefixes = {"file:t:a:", "dir:t:a:"};
   const auto erased = provider().erase_prefixes(prefixes, test_deadline());
@@ -235,7 +235,7 @@ TEST_P(ProviderCapabilitiesContract, ErasePrefixesErasesAllMatchesOrIsNotSupport
   for (int i = 0; i < kObjects; ++i) ASSERT_EQ(get(key("file:t:a:", i)), "<miss>") << i;
   for (int i = 0; i < 20; ++i) {
     EXPECT_EQ(get(key("dir:t:a:", i)), "<miss>");
-    EXPECT_EQ(get(key("subtree:t:a:", i)), "a record");
+    EXPECT_EQ(get(key("other:t:a:", i)), "a record");
   }
   EXPECT_EQ(kind(provider().erase_prefixes(prefixes, test_deadline())), "ok");
   EXPECT_EQ(get("file:t:ab:7"), "unrelated");

@@ -33,7 +33,7 @@ void round_trip(std::string_view bytes) {
   const size_t version_size = bytes.empty() ? 0 : seed[0] % bytes.size();
   const auto path = ragfs::Path::parse(bytes.substr(0, bytes.size() / 2));
   ragfs::EnvelopeInfo info;
-  info.kind = static_cast<ragfs::ObjectKind>(1 + seed[1] % 3);
+  info.kind = static_cast<ragfs::ObjectKind>(1 + seed[1] % 2);
   if (info.kind == ragfs::ObjectKind::file) info.part = static_cast<ragfs::FilePart>(seed[2] % 3);
   if (info.part == ragfs::FilePart::block) info.block_offset = seed[0];
   info.epoch = seed[0];

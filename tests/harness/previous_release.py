@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.6.0"
-COMMIT = "fe687eff81e569f9c62473cb9993867a14e2196d"
+VERSION = "0.7.0"
+COMMIT = "ae4f98f4c38bf042b32f67761f91f7a70814d61c"
 UNUSED_FEATURES = ("CONSOLE", "GIT")
 
 

@@ -92,11 +92,8 @@ def test_purge_removes_every_entry_of_the_account(minio, monkeypatch):
         permanent = {key for key in log_and_queue_keys(redis, server) if redis.cli("TTL", key) == "-1"}
         for account in ("acme", "other"):
             use_account(server, account, directories=2)
-        for key in keys_of(redis):
-            if "dir:" in key:  # Version 0.6 left a key of this form for each removed directory.
-                redis.succeed("SET", key.replace("dir:", "subtree:"), "the path")
         others = {key for key in keys_of(redis) if ":other:" in key}
-        assert {key.split(":")[1] for key in keys_of(redis) if ":acme:" in key} == {"file", "dir", "subtree"}
+        assert {key.split(":")[1] for key in keys_of(redis) if ":acme:" in key} == {"file", "dir"}
 
         succeeds("-c", server.config, "cache", "purge", "--account", "acme")
         assert not any(":acme:" in key for key in keys_of(redis))

@@ -18,7 +18,6 @@ from harness.hosts import Host
 from harness.module_process import ModuleProcess
 from harness.nodes import new_s3_tree
 from harness.openviking_server import s3_storage
-from harness.previous_release import build_previous_release
 from harness.s3_deployed import put_objects, use_keys
 from harness.s3_proxy import S3Proxy
 from harness.s3_servers import KEY, SECRET
@@ -66,11 +65,6 @@ class Bucket:
             parameters = {**self._parameters, "endpoint": self.proxy.url, **parameters}
             process = ModuleProcess("s3fs", parameters, ov_conf=ov_conf, sections=ov_conf and FROM_OPENVIKING)
         return self.stack.enter_context(process)
-
-    def previous_release(self) -> ModuleProcess:
-        """A client of the previous release. It uses the same endpoint as our other processes, and so the same log."""
-        parameters = {**self._parameters, "endpoint": self.proxy.url}
-        return self.stack.enter_context(ModuleProcess("s3fs", parameters, build_previous_release().parent))
 
     def server(self, config: dict | None = None) -> ModuleProcess:
         """Stands in for an OpenViking server. The child inherits the open file of the workspace lock."""
@@ -168,20 +162,6 @@ def test_a_child_of_fork_sees_a_lock_that_its_parent_knew_to_be_absent(bucket):
     holder("pathlock_release", {}, lease)
     parent(write_in_child)
     bucket.wait_until_the_log_answers(lambda: parent(write))
-
-
-@pytest.mark.full
-def test_both_versions_exclude_each_other_during_an_upgrade(bucket):
-    old, new = bucket.previous_release(), bucket.server()
-    old(write)
-    for holder, contender in [(old, new), (new, old)]:
-        bucket.wait_until_the_log_answers(lambda: new(write))
-        lease = holder("pathlock_acquire_tree", {}, D)
-        with pytest.raises(RuntimeError, match="^LockAcquisitionError"):
-            contender(write)
-        holder("pathlock_release", {}, lease)
-        contender(write)
-        assert holder("read", F) == contender("read", F)
 
 
 def replica(bucket: Bucket, is_period_over: bool) -> ModuleProcess:

@@ -31,7 +31,7 @@ void CacheTiers::clear_near() {
 
 Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline deadline) {
   ++purges_;
-  const std::array<std::string, 3> prefixes = keys_.account_prefixes(account);
+  const std::array<std::string, 2> prefixes = keys_.account_prefixes(account);
   Result<uint64_t> erased = provider_.erase_prefixes(prefixes, deadline);
   // Purge the near cache, this process's copies of the provider's entries, even if the provider has failed. Purge it
   // after the provider, because readers could otherwise copy the provider's entries into it again.

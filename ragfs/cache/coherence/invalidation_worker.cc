@@ -17,7 +17,6 @@ namespace {
 // tell whether an entry of another epoch has changed, and without a log it cannot tell that for any entry. Such entries
 // are deleted only if they lie in one of the `removed` subtrees.
 bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unordered_set<ObjectId>& removed) {
-  if (entry.kind == ObjectKind::subtree) return true;  // Version 0.6 stored such entries, and nothing reads them.
   const Validity validity = at.check_entry(entry.kind, stamp_of(entry));
   if (validity == Validity::valid) return false;
   if (validity == Validity::changed) return true;

@@ -14,7 +14,7 @@ static_assert(std::endian::native == std::endian::little, "the format is little-
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
 constexpr uint8_t kFormatVersion = 2;    // readers reject other versions; increment it when Header changes
 
-// Header::kind holds an ObjectKind, or one of these two values for the parts of a large file.
+// Header::kind holds ObjectKind::file, ObjectKind::listing, or one of these two values for the parts of a large file.
 constexpr uint8_t kAttributesKind = 4;
 constexpr uint8_t kBlockKind = 5;
 
@@ -101,7 +101,9 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   Header header;
   std::memcpy(&header, object.data(), sizeof header);
   if (header.magic != kMagic || header.format_version != kFormatVersion) return std::nullopt;
-  if (header.kind < static_cast<uint8_t>(ObjectKind::file) || header.kind > kBlockKind) return std::nullopt;
+  const auto kind = static_cast<ObjectKind>(header.kind);
+  const bool is_part = header.kind == kAttributesKind || header.kind == kBlockKind;
+  if (kind != ObjectKind::file && kind != ObjectKind::listing && !is_part) return std::nullopt;
   const size_t head_size = sizeof header + header.path_size + header.version_size;
   if (object.size() != head_size + header.payload_size || header.scope_size > header.path_size) return std::nullopt;
   if (verify && envelope_checksum(object.substr(0, head_size), object.substr(head_size)) != header.checksum) {
@@ -109,7 +111,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   }
   DecodedEnvelope decoded;
   decoded.info = EnvelopeInfo{
-      .kind = static_cast<ObjectKind>(header.kind),
+      .kind = kind,
       .identity_hash = header.identity_hash,
       .epoch = header.epoch,
       .stamp = header.stamp,
@@ -121,7 +123,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
       .path = object.substr(sizeof header, header.path_size),
       .version = object.substr(sizeof header + header.path_size, header.version_size),
   };
-  if (header.kind >= kAttributesKind) {
+  if (is_part) {
     decoded.info.kind = ObjectKind::file;
     decoded.info.part = header.kind == kBlockKind ? FilePart::block : FilePart::attributes;
     decoded.info.block_offset = header.block_offset;

@@ -7,6 +7,8 @@
 #include <bit>
 #include <cstring>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 namespace {
 
@@ -75,10 +77,10 @@ size_t scope_length(PathView path) {
 }
 
 KeySpace::KeySpace(std::string_view name_space) {
-  constexpr std::string_view kNames[] = {"file:", "dir:", "subtree:"};  // in the order of ObjectKind
+  constexpr std::string_view kNames[] = {"file:", "dir:"};  // in the order of ObjectKind
   for (size_t i = 0; i < prefixes_.size(); ++i) {
     const std::string prefix = std::string(kNames[i]) + encode_key_part(name_space) + ":";
-    static_assert(std::string_view("subtree::").size() + kMaxPlainPart <= sizeof(Prefix::text));
+    static_assert(std::string_view("file::").size() + kMaxPlainPart <= sizeof(Prefix::text));
     std::ranges::copy(prefix, prefixes_[i].text.begin());
     prefixes_[i].size = prefix.size();
   }
@@ -91,6 +93,7 @@ bool KeySpace::owns(std::string_view key) const {
 }
 
 CacheKey KeySpace::key(ObjectKind kind, uint64_t identity_hash, PathView path) const {
+  RAGFS_DCHECK(kind != ObjectKind::subtree);
   const Hash128 hash = hash128(path.text(), identity_hash);
   return CacheKey::build(key_hash(kind, identity_hash, path), [&](char* const text) {
     const Prefix& prefix = prefixes_[static_cast<size_t>(kind) - 1];
@@ -118,9 +121,9 @@ bool KeySpace::is_block_key(const CacheKey& key) {
   return text.substr(text.rfind(':') + 1).contains('-');  // only the key of a block has a '-' after its last ':'
 }
 
-std::array<std::string, 3> KeySpace::account_prefixes(std::string_view account) const {
+std::array<std::string, 2> KeySpace::account_prefixes(std::string_view account) const {
   const std::string part = encode_key_part(account);
-  std::array<std::string, 3> out;
+  std::array<std::string, 2> out;
   std::ranges::transform(prefixes_, out.begin(), [&](const Prefix& prefix) {
     return std::string(prefix.text.data(), prefix.size) + part + ":";
   });

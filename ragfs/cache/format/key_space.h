@@ -45,6 +45,7 @@ class KeySpace {
  public:
   explicit KeySpace(std::string_view name_space);
 
+  // Requires the kind of an entry: a file or a listing.
   CacheKey key(ObjectKind kind, uint64_t identity_hash, PathView path) const;
   // Returns the 64-bit hash, key().hash(), without building the key's text.
   // This hash also names the object in the invalidation log. It does not depend on the namespace, because all
@@ -58,10 +59,8 @@ class KeySpace {
   static CacheKey block_key(const CacheKey& file, uint64_t index);
   static uint64_t block_key_hash(const CacheKey& file, uint64_t index) { return mix64(file.hash() + index + 1); }
   static bool is_block_key(const CacheKey& key);
-  // Returns the key prefixes of an account, one for each ObjectKind. The prefix "subtree:" is included although this
-  // version writes no such keys. Version 0.6 stored the paths of removed directories under them without an expiry, and
-  // a purge must delete those too.
-  std::array<std::string, 3> account_prefixes(std::string_view account) const;
+  // Returns the key prefixes of an account: one for its files, and one for its listings.
+  std::array<std::string, 2> account_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace
 
  private:
@@ -71,7 +70,7 @@ class KeySpace {
     size_t size = 0;
   };
 
-  std::array<Prefix, 3> prefixes_;  // indexed by ObjectKind - 1
+  std::array<Prefix, 2> prefixes_;  // indexed by ObjectKind - 1
 };
 
 }  // namespace ragfs

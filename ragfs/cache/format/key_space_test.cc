@@ -27,8 +27,6 @@ TEST(KeySpace, MatchesTestVectors) {
             "file:openviking:acct:24894962884c61316762ab1281c96fab");
   EXPECT_EQ(key_text(keys, ObjectKind::listing, "/acct/resources/r/f.md"),
             "dir:openviking:acct:24894962884c61316762ab1281c96fab");
-  EXPECT_EQ(key_text(keys, ObjectKind::subtree, "/acct/resources/r/f.md"),
-            "subtree:openviking:acct:24894962884c61316762ab1281c96fab");
   EXPECT_EQ(key_text(keys, ObjectKind::listing, "/"), "dir:openviking:_:d6f5222ffc6d3eaf474292953285562e");
   EXPECT_EQ(key_text(keys, ObjectKind::file, "/acct/resources/r/f.md", 42),
             "file:openviking:acct:9a451a3ed0f727dc40fa861024fa2c76");
@@ -52,7 +50,7 @@ TEST(KeySpace, KeysAreShortAndUseAllowedCharacters) {
     const KeySpace keys(name_space);
     for (const std::string& account : names) {
       if (account == ".") continue;
-      for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
+      for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
         const std::string key = key_text(keys, kind, "/" + account + "/f");
         EXPECT_LE(key.size(), kMaxKeyBytes);
         EXPECT_TRUE(std::regex_match(key, allowed)) << key;
@@ -66,7 +64,7 @@ TEST(KeySpace, DistinctInputsGiveDistinctKeys) {
   size_t count = 0;
   for (const char* name_space : {"a", "b", "a:b", "a_b", "h_a"}) {
     const KeySpace keys(name_space);
-    for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
+    for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
       for (const char* path : {"/", "/a", "/a/b", "/ab", "/b/a", "/A", "/a:b", "/_"}) {
         for (const uint64_t identity : {0, 1, 2}) {
           seen.insert(key_text(keys, kind, path, identity));
@@ -80,7 +78,7 @@ TEST(KeySpace, DistinctInputsGiveDistinctKeys) {
 
 TEST(KeySpace, OwnsOnlyKeysOfItsNamespace) {
   const KeySpace a("a");
-  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
+  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
     EXPECT_TRUE(a.owns(key_text(a, kind, "/b/f")));
     for (const char* other : {"a:b", "b", "aa", "a_"}) EXPECT_FALSE(a.owns(key_text(KeySpace(other), kind, "/b/f")));
   }
@@ -92,7 +90,7 @@ TEST(KeySpace, AccountPrefixesMatchOnlyThatAccount) {
   const auto has_prefix = [&](ObjectKind kind, std::string_view account, const char* path) {
     return begins_with_any(keys.key(kind, 7, PathView::from_normal(path)).text(), keys.account_prefixes(account));
   };
-  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
+  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
     EXPECT_TRUE(has_prefix(kind, "acct", "/acct/f"));
     EXPECT_TRUE(has_prefix(kind, "acct", "/acct"));
     EXPECT_FALSE(has_prefix(kind, "acct", "/acct2/f"));

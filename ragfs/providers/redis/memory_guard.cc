@@ -39,7 +39,7 @@ uint64_t number_or_zero(std::string_view text) {
 
 // A cache key is KIND:NAMESPACE:ACCOUNT:HASH, and that of a block ends in -INDEX (docs/internals/formats.md).
 bool is_entry_key(std::string_view key) {
-  const bool has_kind = key.starts_with("file:") || key.starts_with("dir:") || key.starts_with("subtree:");
+  const bool has_kind = key.starts_with("file:") || key.starts_with("dir:");
   const std::string_view last = key.substr(key.rfind(':') + 1);
   return has_kind && std::ranges::count(key, ':') == 3 && last.substr(0, last.find('-')).size() == kKeyHashDigits;
 }

@@ -10,9 +10,8 @@
 //
 // Two locks keep other processes out:
 // - An flock() on the directory itself. It stays effective even if a cleaning job deletes all files.
-// - An open file description (OFD) lock on the file LOCK. It excludes RAGFS 0.6, which takes only that lock. On a
-//   network file system, it also excludes other hosts, because the lock of a directory usually applies to one host
-//   only.
+// - An open file description (OFD) lock on the file LOCK. On a network file system it excludes other hosts, because
+//   the lock of a directory usually applies to one host only.
 //
 // Thread-safety: one thread at a time.
 #pragma once

@@ -66,8 +66,8 @@ class CleanedDirectory : public DiskTierTest {
     const auto second = DiskTier::open(options, {});
     return !second && second.error().code == ErrorCode::already_exists;
   }
-  // Takes the only lock of RAGFS 0.6. The result is empty if another process has that lock.
-  OwnedFd lock_as_old_release() const {
+  // Locks only the file LOCK, like another host on NFS. The result is empty if another process has that lock.
+  OwnedFd lock_as_other_host() const {
     PosixFiles& files = PosixFiles::system();
     OwnedFd fd(files, files.openat(AT_FDCWD, path_of("LOCK").c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
     struct flock lock = {};
@@ -231,10 +231,10 @@ TEST_F(CleanedDirectory, DrainFileAndLostAndFoundAreHonoured) {
 
 TEST_F(CleanedDirectory, LockFileExcludesTheOldReleaseInBothDirections) {
   Files files = fill();
-  EXPECT_FALSE(lock_as_old_release());
+  EXPECT_FALSE(lock_as_other_host());
   files.erase("OWNER");
   restore(files);
-  const OwnedFd old_release = lock_as_old_release();
+  const OwnedFd old_release = lock_as_other_host();
   ASSERT_TRUE(old_release);
   EXPECT_TRUE(second_finds_it_in_use());
   EXPECT_EQ(snapshot(), files);
