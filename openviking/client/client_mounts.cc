@@ -13,6 +13,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/build_config.h"
+#include "ragfs/config/provider_settings.h"
 #include "ragfs/config/snapshot_directory.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/encryption/sealed_file.h"
@@ -111,7 +112,7 @@ ClientMounts::ClientMounts(Instance& instance, const Options& options, std::func
       changed_(std::move(changed)),
       resolver_(instance.table()),
       encrypts_(options.keys != nullptr),
-      caches_(options.cache_enabled && options.config.cache.provider != "disabled") {}
+      caches_(options.cache_enabled && provider_settings(options.config.cache.provider).stores_entries) {}
 
 Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json& parameters) const {
   const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));

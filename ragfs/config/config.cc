@@ -13,6 +13,7 @@
 #include "ragfs/config/backup_rules.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/config/provider_settings.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/path.h"
 
@@ -338,10 +339,8 @@ class Validator {
 }  // namespace
 
 int64_t CacheConfig::effective_operation_timeout_ms() const {
-  if (provider == "redis") return redis.command_timeout_ms.value_or(operation_timeout_ms.value_or(20));
-  // A call to an engine passes through up to three other processes, each of which may have to wait for a CPU.
-  if (provider == "mooncake" || provider == "yuanrong") return operation_timeout_ms.value_or(500);
-  return operation_timeout_ms.value_or(50);
+  if (provider == "redis" && redis.command_timeout_ms) return *redis.command_timeout_ms;
+  return operation_timeout_ms.value_or(provider_settings(provider).default_timeout_ms);
 }
 
 int64_t CacheConfig::effective_ttl_seconds() const {

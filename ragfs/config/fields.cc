@@ -5,6 +5,7 @@
 
 #include "ragfs/config.h"
 #include "ragfs/config/backup_rules.h"
+#include "ragfs/config/provider_settings.h"
 
 namespace ragfs {
 namespace {
@@ -343,6 +344,12 @@ std::vector<Field> cache_policy_fields() {
   };
 }
 
+std::vector<std::string> provider_names() {
+  std::vector<std::string> names;
+  for (const ProviderSettings& provider : kProviderSettings) names.emplace_back(provider.name);
+  return names;
+}
+
 const Section& cache_fields() {
   static const Section spec = [] {
     Section s;
@@ -351,7 +358,7 @@ const Section& cache_fields() {
         field("enabled", &CacheConfig::enabled).help("Enable the cache."),
         field("provider", &CacheConfig::provider)
             .help("Where cached objects are stored. `disabled` is equivalent to `enabled: false`.")
-            .one_of({"embedded", "redis", "mooncake", "yuanrong", "dynamic", "disabled"}),
+            .one_of(provider_names()),
         field("failure_mode", &CacheConfig::failure_mode)
             .help("Behavior when the provider fails. `bypass`: use the backend. `strict`: return an error.")
             .one_of({"bypass", "strict"}),
@@ -373,11 +380,9 @@ const Section& cache_fields() {
     for (Field& f : cache_limit_fields()) s.fields.push_back(std::move(f));
     for (Field& f : cache_policy_fields()) s.fields.push_back(std::move(f));
     s.fields.push_back(section("coordination", &CacheConfig::coordination, coordination_fields()));
-    s.fields.push_back(section("embedded", &CacheConfig::embedded, embedded_fields()));
-    s.fields.push_back(section("redis", &CacheConfig::redis, redis_fields()));
-    s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
-    s.fields.push_back(section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()));
-    s.fields.push_back(section("dynamic", &CacheConfig::dynamic, dynamic_fields()));
+    for (const ProviderSettings& provider : kProviderSettings) {
+      if (provider.section != nullptr) s.fields.push_back(provider.section());
+    }
     return s;
   }();
   return spec;
@@ -480,6 +485,12 @@ const Section& storage_fields() {
 }
 
 }  // namespace
+
+Field embedded_section() { return section("embedded", &CacheConfig::embedded, embedded_fields()); }
+Field redis_section() { return section("redis", &CacheConfig::redis, redis_fields()); }
+Field mooncake_section() { return section("mooncake", &CacheConfig::mooncake, mooncake_fields()); }
+Field yuanrong_section() { return section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()); }
+Field dynamic_section() { return section("dynamic", &CacheConfig::dynamic, dynamic_fields()); }
 
 const Section& config_section() {
   static const Section spec{

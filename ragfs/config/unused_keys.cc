@@ -8,6 +8,7 @@
 
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/config/provider_settings.h"
 
 namespace ragfs {
 namespace {
@@ -60,7 +61,6 @@ class UnusedKeyRules {
     for (const std::string_view key : keys) rules_.push_back({prefix_ + std::string(key), std::string(reason), kind});
   }
 
-  bool cache_is_on() const { return config_.cache.enabled && config_.cache.provider != "disabled"; }
   bool uses_redis_besides_cache() const {
     return config_.pathlock.provider == "cache" ||
            std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
@@ -85,17 +85,19 @@ class UnusedKeyRules {
 
   void add_provider_rules() {
     const CacheConfig& cache = config_.cache;
-    for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong", "dynamic"}) {
-      if (name == "redis" && uses_redis_besides_cache()) continue;
-      unused_if(cache.provider != name && cache.provider != "disabled", {name},
+    const bool stores_entries = provider_settings(cache.provider).stores_entries;
+    for (const ProviderSettings& provider : kProviderSettings) {
+      const std::string_view name = provider.name;
+      if (provider.section == nullptr || (name == "redis" && uses_redis_besides_cache())) continue;
+      unused_if(cache.provider != name && stores_entries, {name},
                 fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
     }
-    if (cache_is_on()) return;
+    if (enables_cache(config_.cache)) return;
     // These keys still have an effect, because a process without a cache announces its mutations too. An empty element
     // matches no key.
     const bool has_log = cache.coordination_redis() == &cache.redis && may_span_hosts();
     const std::vector<std::string_view> used = {"enabled", "namespace", "coordination",
-                                                cache.provider == "disabled" || has_log ? "provider" : "",
+                                                !stores_entries || has_log ? "provider" : "",
                                                 uses_redis_besides_cache() || has_log ? "redis" : ""};
     visit_fields(config_section(), &config_, "", [&](const std::string& path, const Field&, const void*) {
       if (!path.starts_with(prefix_)) return;
@@ -182,7 +184,7 @@ class UnusedKeyRules {
     const std::string never_cached = fmt::format("on {}, which is never cached; use another type", mount.type);
     unused_if(control, cache_keys, never_cached);
     unused_if(control && mount.cache, {"cache"}, never_cached, RuleKind::if_mentioned);
-    unused_if(!mount.cache || !cache_is_on(), cache_keys, "while the cache is off; turn the cache on",
+    unused_if(!mount.cache || !enables_cache(config_.cache), cache_keys, "while the cache is off; turn the cache on",
               RuleKind::disabled);
     const bool asks_exclusive = mount.exclusive.value_or(false) && !control;
     unused_if(asks_exclusive && !mount.supports_exclusive(), {"exclusive"},

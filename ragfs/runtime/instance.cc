@@ -23,6 +23,7 @@
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/mirrors.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 #include "ragfs/runtime/sole_writer_lock.h"
 
 namespace ragfs {
@@ -50,8 +51,8 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
-  // An ov.conf selects these providers only if it enables the cache of OpenViking's own module.
-  if (config.is_ov_conf && (config.cache.provider == "redis" || config.cache.provider == "dynamic")) {
+  // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
+  if (config.is_ov_conf && provider_descriptor(config.cache.provider).serves_upstream) {
     RAGFS_RETURN_IF_ERROR(self.open_upstream_cache(config.cache));
   }
 

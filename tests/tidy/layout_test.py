@@ -127,6 +127,29 @@ def test_only_the_setup_compares_backend_types():
     assert [name for name in found if not name.startswith(setup)] == []
 
 
+def test_only_the_configuration_compares_provider_names():
+    """Other code asks the provider's ProviderDescriptor for a property."""
+    names = re.findall(r'\.name = "(\w+)"', source.text("ragfs/config/provider_settings.h"))
+    assert "redis" in names
+    literal = f'"({"|".join(names)})"'
+    comparison = re.compile(rf"(provider|name)(\(\))?\s+[!=]=\s+{literal}|{literal}\s+[!=]=")
+    found = [
+        name
+        for name in source.cpp()
+        if name.startswith(("ragfs/", "openviking/", "python/"))
+        and not name.endswith("_test.cc")
+        and comparison.search(source.text(name))
+    ]
+    readers_of_settings = (
+        "ragfs/config/",
+        "openviking/client/options.",
+        "openviking/client/ignored_options.cc",
+        "python/module.cc",  # sets the default of mooncake.python, which only the Python module knows
+    )
+    assert found, "the pattern matches nothing"
+    assert [name for name in found if not name.startswith(readers_of_settings)] == []
+
+
 def test_file_local_names_are_unique_in_each_library():
     """A unity build merges a library's anonymous namespaces, so a call could bind to another file's overload."""
     files_of = defaultdict(list)

@@ -95,7 +95,7 @@ TEST(Envelope, RejectsOtherFormats) {
   std::string other_version = make_object(sample_info(), "x");
   other_version[4] = 1;
   EXPECT_FALSE(decode_envelope(other_version, false));
-  for (const char kind : {'\0', '\x06', '\xff'}) {
+  for (const char kind : {'\0', '\x03', '\x06', '\xff'}) {
     std::string other_kind = make_object(sample_info(), "x");
     other_kind[5] = kind;
     EXPECT_FALSE(decode_envelope(other_kind, false));

@@ -10,6 +10,7 @@
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs::cli {
 namespace {
@@ -175,7 +176,7 @@ uint64_t max_lasting_objects(Session& session, const AdminTarget& target) {
   if (target.is_local_process() || session.in_shell() || !session.server_url().empty()) return UINT64_MAX;
   const Instance& instance = **session.instance();  // already open, because it is the target
   const CacheReport report = instance.cache_report();
-  if (report.provider != "embedded") return UINT64_MAX;
+  if (!provider_descriptor(report.provider).is_in_process) return UINT64_MAX;
   uint64_t objects = 0;
   for (const ProviderDisk& disk : report.disks) objects += disk.objects;
   return objects;

@@ -25,6 +25,7 @@
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {
@@ -104,7 +105,8 @@ Finding check_provider(Instance& instance) {
       health ? try_provider(provider, Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
   if (!round_trip) {
     const std::string& name = instance.config().cache.provider;
-    return {"cache provider " + name, round_trip.error().text(), provider_hint(name), ExitCode::cache};
+    return {"cache provider " + name, round_trip.error().text(), std::string(provider_descriptor(name).failure_hint),
+            ExitCode::cache};
   }
   return {"cache provider " + report.provider,
           fmt::format("works, responds in {}; a value was stored and read back{}{}", format_duration(elapsed_ns),
@@ -136,16 +138,7 @@ void check_disks(const Instance& instance, std::vector<Finding>& findings) {
 // Memory is reserved lazily, so a cache that is too large starts, and gets the process killed when it has filled.
 void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
   const uint64_t limit_bytes = memory_limit_bytes();
-  uint64_t bytes = cache.near_cache_bytes;
-  std::string_view keys = "near_cache_bytes";
-  if (cache.provider == "embedded") {
-    bytes = cache.embedded.effective_dram_bytes(limit_bytes);
-    keys = "embedded.dram_bytes";
-  } else if (cache.provider == "mooncake") {
-    bytes += cache.mooncake.global_segment_size + cache.mooncake.local_buffer_size;
-    if (!cache.mooncake.ssd_dir.empty()) bytes += cache.mooncake.local_buffer_size;  // for reads of the SSD
-    keys = "mooncake.global_segment_size, mooncake.local_buffer_size or near_cache_bytes";
-  }
+  const auto [bytes, keys] = provider_descriptor(cache.provider).memory(cache);
   if (bytes < limit_bytes) return;
   findings.push_back({"cache memory",
                       fmt::format("the cache may use {}, but this machine or cgroup allows only {}",
@@ -155,7 +148,7 @@ void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
 
 // Returns false if the cache cannot be opened.
 bool check_cache_settings(const Config& config, std::vector<Finding>& findings) {
-  if (!config.cache.enabled || config.cache.provider == "disabled") return true;
+  if (!enables_cache(config.cache)) return true;
   check_memory(config.cache, findings);
   return std::ranges::all_of(config.mounts, [&](const MountConfig& mount) {
     const Result<void> apart = check_cache_not_served(config.cache, mount);
@@ -216,11 +209,12 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
 void check_redis_eviction([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
   if constexpr (feature::kRedis.built) {
     const Config& config = instance.config();
-    if (instance.is_caching() && config.cache.provider == "redis") return;  // the provider's warnings cover it
+    // The warnings of a provider in Redis already cover that server.
+    if (instance.is_caching() && provider_descriptor(config.cache.provider).uses_redis_server) return;
     CacheConfig settings = config.cache;
     if (!has_queues_or_locks_in_redis(config)) {
       const std::optional<CacheConfig> queues = ov_queue_provider(config);
-      if (!queues || queues->provider != "redis") return;
+      if (!queues || !provider_descriptor(queues->provider).uses_redis_server) return;
       settings.redis = queues->redis;
     }
     const auto client = open_shared_redis_client(settings);
@@ -318,7 +312,9 @@ bool apply_overlay(Config& config, std::vector<Finding>& findings) {
   CacheConfig cache = overlay->cache;
   // The module still uses the Redis of ov.conf for its locks, and for the log unless the file names another server.
   cache.coordination = config.cache.coordination;  // Session::load() has merged the two files
-  if (config.pathlock.provider == "cache" && cache.provider != "redis") cache.redis = config.cache.redis;
+  if (config.pathlock.provider == "cache" && !provider_descriptor(cache.provider).uses_redis_server) {
+    cache.redis = config.cache.redis;
+  }
   config.cache = std::move(cache);
   return true;
 }

@@ -15,6 +15,7 @@
 #include "ragfs/runtime/caching/mount_cache_config.h"
 #include "ragfs/runtime/caching/process_cache.h"
 #include "ragfs/runtime/caching/reopening_file_system.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
 namespace {
@@ -24,7 +25,7 @@ namespace {
 // memory, instead. This is safe, because the validity of an entry does not depend on its provider.
 Config config_for_child(Config config) {
   CacheConfig& cache = config.cache;
-  if (cache.custom_provider != nullptr || (cache.provider != "redis" && cache.provider != "disabled")) {
+  if (cache.custom_provider != nullptr || !provider_descriptor(cache.provider).reopens_after_fork) {
     cache.provider = "embedded";
     cache.custom_provider = nullptr;
   }

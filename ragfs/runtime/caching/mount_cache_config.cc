@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/log_value.h"
+#include "ragfs/config/provider_settings.h"
 
 namespace ragfs {
 namespace {
@@ -59,8 +60,6 @@ std::function<void(const Error&, int64_t)> log_tree_scan_failures(const std::sha
 }
 
 }  // namespace
-
-bool enables_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
 
 MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log) {

@@ -13,9 +13,6 @@
 
 namespace ragfs {
 
-// False if the configuration disables the cache of all mounts.
-bool enables_cache(const CacheConfig& cache);
-
 // The result keeps the backend of `mount` and `log` alive, and its callbacks write their warnings to `log`.
 MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log);

@@ -17,6 +17,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/caching/tree_watch.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 #include "ragfs/runtime/setup/same_storage.h"
 
 namespace ragfs {
@@ -52,17 +53,14 @@ Registry& process_registry() {
   return *seen;
 }
 
-bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
-
-bool is_engine(const CacheConfig& cache) { return cache.provider == "mooncake" || cache.provider == "yuanrong"; }
-
 // Returns the timeout of the provider's health check at start-up. It is short for a single command with Redis: the
 // command gains little from the cache, so it should not wait for seconds if the server hangs.
 int64_t start_timeout_ms(const Config& config) {
   const CacheConfig& cache = config.cache;
   constexpr int64_t kRoundTrips = 5;  // connecting, TLS, authentication, the slot map and the check itself
   constexpr int64_t kMinMs = 250;     // long enough for a healthy server on a busy machine
-  if (cache.provider != "redis" || config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
+  if (config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
+  if (!provider_descriptor(cache.provider).uses_redis_server) return kStartTimeoutMs;
   return std::clamp(kRoundTrips * cache.effective_operation_timeout_ms(), kMinMs, kStartTimeoutMs);
 }
 
@@ -71,19 +69,20 @@ CacheCoreConfig core_config(const CacheConfig& cache) {
   out.batch_width = 16;  // matches the parallel requests of one s3fs call
   out.name_space = cache.name_space;
   // Ignore strict mode if the cache is disabled, because there is then no cache update that could fail.
-  const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
+  const bool strict = cache.failure_mode == "strict" && enables_cache(cache);
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
   out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
-  out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
+  out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && enables_cache(cache);
   out.prefetch.defaults_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);
   out.prefetch.cooldown_ms = cache.prefetch.cooldown_ms;
   out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;
   out.hot_keys = cache.hot_keys;
-  out.warm_on_start = cache.warm_on_start && cache.hot_keys && wants_cache(cache);
+  out.warm_on_start = cache.warm_on_start && cache.hot_keys && enables_cache(cache);
   out.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
-  if (is_engine(cache)) out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
+  if (provider_descriptor(cache.provider).is_engine)
+    out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
   out.guard.abandon = cache.failure_mode == "strict" ? Abandon::gets : Abandon::all;
   out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
   return out;
@@ -94,7 +93,7 @@ CacheCoreConfig core_config(const CacheConfig& cache) {
 std::string registry_key(const Config& config) {
   const CacheConfig& cache = config.cache;
   const std::string prefix = "storage.agfs.cache.";
-  std::string text = fmt::format("{} {}\n", wants_cache(cache), fmt::ptr(cache.custom_provider.get()));
+  std::string text = fmt::format("{} {}\n", enables_cache(cache), fmt::ptr(cache.custom_provider.get()));
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
     if (!path.starts_with(prefix)) return;
     const std::string key = path.substr(prefix.size());
@@ -188,7 +187,7 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
     return {};
   }
   provider_ = std::move(*provider);
-  is_engine_ = is_engine(cache);
+  is_engine_ = provider_descriptor(cache.provider).is_engine;
   const auto* embedded = dynamic_cast<const EmbeddedProvider*>(provider_.get());
   if (embedded != nullptr && cache.custom_provider == nullptr && cache.embedded.dram_bytes == 0) {
     default_memory_ = &embedded->memory();
@@ -234,7 +233,7 @@ bool ProcessCache::has_working_node(Deadline deadline) {
 Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
   CacheCoreConfig coherence = core_config(config.cache);
   RAGFS_RETURN_IF_ERROR(coherence.validate());
-  caches_ = wants_cache(config.cache);
+  caches_ = enables_cache(config.cache);
   provider_ = std::make_shared<DisabledProvider>();
   if (caches_) {
     RAGFS_ASSIGN_OR_RETURN(std::string directory, make_state_dir(config));

@@ -15,6 +15,7 @@
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
 namespace {
@@ -82,7 +83,7 @@ class UpstreamInvalidatingFileSystem final : public ForwardingFileSystem<Upstrea
 
 Result<std::shared_ptr<UpstreamCache>> UpstreamCache::create(const CacheConfig& provider, std::shared_ptr<Log> log) {
   Result<std::shared_ptr<redis::RedisClient>> client;
-  if (provider.provider == "redis") client = open_shared_redis_client(provider);
+  if (provider_descriptor(provider.provider).uses_redis_server) client = open_shared_redis_client(provider);
   RAGFS_RETURN_IF_ERROR(client);
   return std::unique_ptr<UpstreamCache>(new UpstreamCache(provider, *std::move(client), std::move(log)));
 }

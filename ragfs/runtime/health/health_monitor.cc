@@ -14,6 +14,7 @@
 #include "ragfs/runtime/health/health_probe.h"
 #include "ragfs/runtime/health/health_rules.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
 namespace {
@@ -185,7 +186,7 @@ struct HealthMonitor::Target {
   // Returns an error if Redis has recently rejected a put for lack of memory. A probe cannot show that: a full server
   // answers PING, and may even accept a small value. Requires the monitor's mutex.
   std::optional<Error> recent_rejection(const CacheReport& cache) {
-    if (cache.provider != "redis") return std::nullopt;
+    if (provider_descriptor(cache.provider).full_hint.empty()) return std::nullopt;
     const int64_t now_ms = Clock::system().monotonic_ns() / 1'000'000;
     for (const auto& [kind, count] : cache.provider_errors) {
       if (kind != kind_name(ErrorCode::full) || count <= rejections_seen) continue;

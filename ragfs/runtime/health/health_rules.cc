@@ -6,6 +6,8 @@
 #include <cerrno>
 #include <utility>
 
+#include "ragfs/runtime/setup/provider_descriptor.h"
+
 namespace ragfs {
 namespace {
 
@@ -75,8 +77,9 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
                                 const std::optional<Error>& failure) {
   using enum HealthState;
   // A provider that could not be created is replaced by `disabled` (ProcessCache::start_provider()).
-  const bool has_started = cache.provider != "disabled";
+  const bool has_started = provider_settings(cache.provider).stores_entries;
   const std::string& name = has_started ? cache.provider : config.provider;
+  const ProviderDescriptor& provider = provider_descriptor(name);
   ComponentHealth health{.kind = ComponentKind::provider, .name = name, .type = name};
   const auto as = state_setter(health);
   if (!has_started) {
@@ -93,13 +96,12 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
   // Both causes share one reason, so that an outage is logged once.
   if ((failure && !is_full && !has_working_nodes) || cache.state == "open" || cache.state == "probing") {
     return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
-              failure && !is_full ? cause : open_breaker_detail(cache), provider_hint(name));
+              failure && !is_full ? cause : open_breaker_detail(cache), std::string(provider.failure_hint));
   }
   if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
   if (is_full) {
     return as(degraded, "the provider is full and rejects new entries", failure->message,
-              name == "redis" ? "raise maxmemory; without queues and locks, set an allkeys-* maxmemory-policy"
-                              : provider_hint(name));
+              std::string(provider.full_hint.empty() ? provider.failure_hint : provider.full_hint));
   }
   if (trouble || failure) {
     return as(degraded, "some calls to the provider fail or are slow",
@@ -113,17 +115,16 @@ ComponentHealth lock_server_health(const std::optional<Error>& failure) {
   ComponentHealth health{.kind = ComponentKind::provider, .name = "pathlock", .type = "redis"};
   if (!failure) return health;
   return state_setter(health)(HealthState::down, "the server of the path locks is failing, so mutations fail",
-                              failure->text(), provider_hint("redis"));
+                              failure->text(), std::string(kRedisFailureHint));
 }
 
 ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider) {
   using enum ProviderDisk::State;
   ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
   if (disk.state == serving) return health;
-  // A storage node of Mooncake does not take its disk over later, so the operator must act.
-  if (disk.is_used_elsewhere && provider == "mooncake") {
-    return state_setter(health)(HealthState::down, "the disk is absent", disk.reason,
-                                "change ssd_dir, or stop the other process and restart this one");
+  const std::string_view in_use_hint = provider_descriptor(provider).disk_in_use_hint;
+  if (disk.is_used_elsewhere && !in_use_hint.empty()) {
+    return state_setter(health)(HealthState::down, "the disk is absent", disk.reason, std::string(in_use_hint));
   }
   if (disk.is_used_elsewhere) {
     return state_setter(health)(HealthState::degraded, "another process uses the disk", "",
@@ -161,17 +162,6 @@ ComponentHealth backup_health(const BackupStatus& backup) {
   if (backup.lag_seconds <= kMaxLagSeconds) return health;
   return as(HealthState::degraded, "the backup is more than 5 minutes behind", "",
             "wait for a new backup to fill; otherwise check the latency of its storage");
-}
-
-std::string provider_hint(std::string_view provider) {
-  if (provider == "redis") return std::string(kRedisFailureHint);
-  if (provider == "mooncake") {
-    return "check that Mooncake's master, storage nodes and metadata server are reachable; after a crash, a storage "
-           "node first waits up to a minute for the master to forget the old process";
-  }
-  if (provider == "yuanrong") return "check that the worker at yuanrong.host, the other workers and etcd are running";
-  if (provider == "embedded") return "check embedded.dram_bytes and the memory limit of this process";
-  return "check the provider's settings, and the store that it connects to";
 }
 
 }  // namespace ragfs

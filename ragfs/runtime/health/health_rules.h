@@ -34,7 +34,4 @@ ComponentHealth lock_server_health(const std::optional<Error>& failure);
 ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider);
 ComponentHealth backup_health(const BackupStatus& backup);
 
-// Says what the operator should check after a failure. The text names no host path or server address.
-std::string provider_hint(std::string_view provider);
-
 }  // namespace ragfs

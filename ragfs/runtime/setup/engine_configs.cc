@@ -55,7 +55,7 @@ std::unexpected<Error> missing_engine_file(
 
 // Sets `plugin`, `in_process` and `command` for the engine `config.name`. `environment` holds the host's NAME=VALUE
 // variables, which env(1) sets. Errors: config.
-Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
+Result<void> use_plugin(engine::EngineConfig& config, std::string_view build_option, const std::string& isolation,
                         const std::vector<std::string>& environment) {
   const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
   config.plugin = find_installed_file(file);
@@ -63,8 +63,7 @@ Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolati
   config.in_process = isolation == "in_process";
   if (config.plugin.empty()) {
     return missing_engine_file(config.name, file,
-                               fmt::format("rebuild with -D{}=ON (docs/guides/engines.md)",
-                                           config.name == "mooncake" ? "RAGFS_WITH_MOONCAKE" : "RAGFS_WITH_YUANRONG"));
+                               fmt::format("rebuild with -D{}=ON (docs/guides/engines.md)", build_option));
   }
   if (host.empty() && !config.in_process) return missing_engine_file(config.name, "ragfs-engine-host");
   if (config.in_process && !environment.empty()) {
@@ -102,7 +101,8 @@ std::vector<std::string> with_library_directory(std::vector<std::string> environ
 
 // Like use_plugin(), and lets the host find the SDK. Errors: config.
 Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSection& section) {
-  RAGFS_RETURN_IF_ERROR(use_plugin(config, section.isolation, section.environment));
+  constexpr std::string_view kOption = "RAGFS_WITH_YUANRONG";
+  RAGFS_RETURN_IF_ERROR(use_plugin(config, kOption, section.isolation, section.environment));
   const std::filesystem::path plugins = std::filesystem::path(config.plugin).parent_path();
   // A build from source has a copy in the plugin's RPATH, which the dynamic linker prefers to any other.
   if (const auto copy = find_yuanrong_libraries(plugins / "yuanrong"); !copy.empty()) {
@@ -124,7 +124,8 @@ Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSec
                             "yuanrong.sdk_dir to an environment that has it",
                             place));
   }
-  return use_plugin(config, section.isolation, with_library_directory(section.environment, libraries.string()));
+  return use_plugin(config, kOption, section.isolation,
+                    with_library_directory(section.environment, libraries.string()));
 }
 
 void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
@@ -182,7 +183,7 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   engine::EngineConfig config;
   config.name = "mooncake";
   if (section.client == "library") {
-    RAGFS_RETURN_IF_ERROR(use_plugin(config, section.isolation, section.environment));
+    RAGFS_RETURN_IF_ERROR(use_plugin(config, "RAGFS_WITH_MOONCAKE", section.isolation, section.environment));
   } else {
     const std::string host = find_installed_file("mooncake_host.py");
     if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
@@ -210,15 +211,14 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   return config;
 }
 
-Result<void> check_engine_files(const CacheConfig& cache) {
-  if (cache.provider == "yuanrong") {  // yuanrong_engine() would create the log directory
-    engine::EngineConfig config;
-    config.name = cache.provider;
-    return use_yuanrong_plugin(config, cache.yuanrong);
-  }
-  if (cache.provider == "mooncake") {
-    RAGFS_RETURN_IF_ERROR(mooncake_engine(cache.mooncake));
-  }
+Result<void> check_yuanrong_files(const CacheConfig& cache) {
+  engine::EngineConfig config;  // yuanrong_engine() would create the log directory
+  config.name = "yuanrong";
+  return use_yuanrong_plugin(config, cache.yuanrong);
+}
+
+Result<void> check_mooncake_files(const CacheConfig& cache) {
+  RAGFS_RETURN_IF_ERROR(mooncake_engine(cache.mooncake));
   return {};
 }
 

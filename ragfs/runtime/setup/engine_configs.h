@@ -29,7 +29,8 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
 // is in a build directory, and "python3".
 std::string mooncake_python(const std::string& configured, const std::string& host);
 
-// Checks that the plugin and host of `cache.provider` are installed, if it needs any. Errors: config.
-Result<void> check_engine_files(const CacheConfig& cache);
+// These check that the plugin and the host of the engine are installed. Errors: config.
+Result<void> check_mooncake_files(const CacheConfig& cache);
+Result<void> check_yuanrong_files(const CacheConfig& cache);
 
 }  // namespace ragfs

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -28,12 +27,8 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/locks/redis/redis_lock_store.h"
-#include "ragfs/providers/disabled/disabled_provider.h"
-#include "ragfs/providers/dynamic/dynamic_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
-#include "ragfs/providers/plugin/engine_provider.h"
-#include "ragfs/providers/redis/redis_provider.h"
-#include "ragfs/runtime/setup/engine_configs.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
 namespace {
@@ -96,47 +91,10 @@ Result<std::shared_ptr<Backend>> open_serverinfofs(const MountConfig& /*mount*/)
   return std::make_shared<ServerInfoBackend>(RAGFS_VERSION);
 }
 
-std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
-  constexpr uint64_t kMinBuckets = 8;
-  if (disk.directories.empty()) return std::nullopt;
-  SecondTierConfig config;
-  for (const std::string& directory : disk.directories) {
-    DiskTierConfig tier;
-    tier.directory = directory;
-    tier.capacity_bytes = disk.capacity_bytes;
-    // Eviction removes whole buckets, so a small directory needs smaller ones.
-    tier.bucket_bytes = std::min(tier.bucket_bytes, disk.capacity_bytes / kMinBuckets);
-    tier.min_free_bytes = disk.min_free_bytes;
-    tier.hang_timeout_ms = disk.hang_timeout_ms;
-    tier.direct_io = disk.direct_io;
-    config.disks.push_back(std::move(tier));
-  }
-  return config;
-}
+}  // namespace
 
-Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  EmbeddedConfig config;
-  config.dram_bytes = cache.embedded.effective_dram_bytes(memory_limit_bytes());
-  // An object also holds a key and an envelope.
-  const uint64_t largest_bytes = std::max(cache.max_file_size_bytes, cache.max_listing_bytes) + 4 * kMaxPathBytes;
-  config.max_object_bytes = std::clamp(largest_bytes, config.max_object_bytes, MemoryTierConfig::kMaxObjectBytes);
-  config.account_share_percent = static_cast<uint32_t>(cache.embedded.account_share_percent);
-  config.disk = disk_config(cache.embedded.disk);
-  if (config.disk) config.disk->state_dir = cache.state_dir;
-  config.log = [log](std::string_view line) {
-    if (log != nullptr) {
-      log->write(LogLevel::warn, line);
-    } else {
-      warn_on_stderr("ragfs", line);
-    }
-  };
-  return EmbeddedProvider::create(config);
-}
-
-// Returns the first secret that is configured: `given`, the environment variable `env`, or `file`. The result is empty
-// if there is none. `field` is the configuration key, for error messages.
 Result<Secret> read_secret(std::string_view field, const std::string& env, const std::string& file,
-                           const std::string& given = {}) {
+                           const std::string& given) {
   if (!given.empty()) return Secret(given);
   if (!env.empty()) {
     const char* value = std::getenv(env.c_str());
@@ -149,6 +107,8 @@ Result<Secret> read_secret(std::string_view field, const std::string& env, const
   if (!secret) return fail(ErrorCode::config, fmt::format("{}_file: {}", field, secret.error().message));
   return secret;
 }
+
+namespace {
 
 Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
@@ -192,6 +152,30 @@ Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   return SqlBackend::open(config);
 }
 
+struct BackendType {
+  const char* name;
+  Result<std::shared_ptr<Backend>> (*open)(const MountConfig&);
+  bool built = true;
+};
+constexpr BackendType kBackends[] = {{"localfs", open_localfs},
+                                     {"memfs", open_memfs},
+                                     {"s3fs", open_s3fs, feature::kS3.built},
+                                     {"sqlfs", open_sqlfs},
+                                     {"kvfs", open_kvfs},
+                                     {"queuefs", open_queuefs},
+                                     {"serverinfofs", open_serverinfofs}};
+
+Result<std::shared_ptr<CacheProvider>> open_configured_provider(const CacheConfig& cache,
+                                                                const ProviderContext& context) {
+  if (cache.custom_provider != nullptr) return cache.custom_provider;
+  const ProviderDescriptor& provider = provider_descriptor(cache.provider);
+  if (provider.open != nullptr) return provider.open(cache, context);
+  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}",
+                                             cache.provider, fmt::join(available_providers(), ", ")));
+}
+
+}  // namespace
+
 Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   const RedisSection& section = cache.redis;
   redis::RedisConfig out;
@@ -223,69 +207,6 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   return out;
 }
 
-Result<std::shared_ptr<CacheProvider>> open_redis_for(const CacheConfig& cache, [[maybe_unused]] redis::ServerUse use) {
-  RAGFS_ASSIGN_OR_RETURN(auto config, redis_config(cache));
-  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(std::move(config), use);
-  return feature::kRedis.missing();
-}
-
-Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
-  return open_redis_for(cache, redis::ServerUse::cache_only);
-}
-
-Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config, const CacheConfig& cache,
-                                                   const std::shared_ptr<Log>& log) {
-  RAGFS_RETURN_IF_ERROR(config);
-  if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
-  if (cache.waits_for_engine || cache.failure_mode == "strict") config->start_wait_ms += config->connect_timeout_ms;
-  return engine::EngineProvider::create(*std::move(config));
-}
-
-Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  return open_engine(mooncake_engine(cache.mooncake, cache.state_dir), cache, log);
-}
-
-Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  const YuanrongSection& section = cache.yuanrong;
-  RAGFS_ASSIGN_OR_RETURN(auto token, read_secret("yuanrong.token", section.token_env, section.token_file));
-  RAGFS_ASSIGN_OR_RETURN(auto key, read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file));
-  return open_engine(yuanrong_engine(section, {token, key}), cache, log);
-}
-
-Result<std::shared_ptr<CacheProvider>> open_dynamic(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
-  const DynamicSection& section = cache.dynamic;
-  Result<std::string> parameters = section.given_params;
-  if (parameters->empty()) parameters = section.params_file.empty() ? "{}" : read_secret_file(section.params_file);
-  if (!parameters) return fail(ErrorCode::config, "dynamic.params_file: " + parameters.error().message);
-  return dynamic::DynamicProvider::create(section.library, *std::move(parameters));
-}
-
-Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const std::shared_ptr<Log>&) {
-  return std::make_shared<DisabledProvider>();
-}
-
-struct BackendType {
-  const char* name;
-  Result<std::shared_ptr<Backend>> (*open)(const MountConfig&);
-  bool built = true;
-};
-constexpr BackendType kBackends[] = {{"localfs", open_localfs},
-                                     {"memfs", open_memfs},
-                                     {"s3fs", open_s3fs, feature::kS3.built},
-                                     {"sqlfs", open_sqlfs},
-                                     {"kvfs", open_kvfs},
-                                     {"queuefs", open_queuefs},
-                                     {"serverinfofs", open_serverinfofs}};
-
-struct Provider {
-  const char* name;
-  Result<std::shared_ptr<CacheProvider>> (*open)(const CacheConfig&, const std::shared_ptr<Log>&);
-};
-constexpr Provider kProviders[] = {{"embedded", open_embedded}, {"redis", open_redis},     {"mooncake", open_mooncake},
-                                   {"yuanrong", open_yuanrong}, {"dynamic", open_dynamic}, {"disabled", open_disabled}};
-
-}  // namespace
-
 std::vector<std::string> known_backends() {
   std::vector<std::string> names;
   for (const BackendType& backend : kBackends) {
@@ -296,7 +217,7 @@ std::vector<std::string> known_backends() {
 
 std::vector<std::string> known_providers() {
   std::vector<std::string> names;
-  for (const Provider& provider : kProviders) names.emplace_back(provider.name);
+  for (const ProviderDescriptor& provider : provider_descriptors()) names.emplace_back(provider.settings.name);
   return names;
 }
 
@@ -311,12 +232,7 @@ std::vector<std::string> available_providers() {
 }
 
 Result<void> check_provider_available(const CacheConfig& cache) {
-  if (cache.provider == "redis" && !feature::kRedis.built) return feature::kRedis.missing();
-  const std::string& library = cache.dynamic.library;
-  if (cache.provider == "dynamic" && !library.empty() && ::access(library.c_str(), R_OK) != 0) {
-    return fail(ErrorCode::config, fmt::format("provider library {}: is missing or not readable", library));
-  }
-  return check_engine_files(cache);
+  return provider_descriptor(cache.provider).check_available(cache);
 }
 
 Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const CacheConfig& cache,
@@ -331,12 +247,7 @@ Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const Ca
 }
 
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  if (cache.custom_provider != nullptr) return cache.custom_provider;
-  for (const Provider& provider : kProviders) {
-    if (cache.provider == provider.name) return provider.open(cache, log);
-  }
-  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}",
-                                             cache.provider, fmt::join(available_providers(), ", ")));
+  return open_configured_provider(cache, {.log = log});
 }
 
 bool has_queues_or_locks_in_redis(const Config& config) {
@@ -346,11 +257,8 @@ bool has_queues_or_locks_in_redis(const Config& config) {
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
   // The provider itself detects the queues that are mounted later, as in the Python module.
-  const bool is_redis = config.cache.provider == "redis" && config.cache.custom_provider == nullptr;
-  if (is_redis && (has_queues_or_locks_in_redis(config) || has_ov_queues_in_provider(config))) {
-    return open_redis_for(config.cache, redis::ServerUse::with_queues_or_locks);
-  }
-  return open_provider(config.cache, log);
+  const bool has_state = has_queues_or_locks_in_redis(config) || has_ov_queues_in_provider(config);
+  return open_configured_provider(config.cache, {.log = log, .shares_redis_with_state = has_state});
 }
 
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {

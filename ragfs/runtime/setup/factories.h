@@ -1,15 +1,17 @@
 // Factories that create backends, cache providers and related objects from the configuration.
 //
-// Only this module knows which backends and providers are in the build.
+// Only this module knows which backends are in the build. The providers are listed in provider_descriptor.cc.
 // Thread-safety: no shared state.
 #pragma once
 
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "ragfs/backend.h"
 #include "ragfs/base/log.h"
+#include "ragfs/base/secret_file.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/error.h"
@@ -17,12 +19,21 @@
 
 namespace ragfs::redis {
 class RedisClient;
-}
+struct RedisConfig;
+}  // namespace ragfs::redis
 
 namespace ragfs {
 
 class MountTable;
 struct PathLocksConfig;
+
+// Returns the first secret that is configured: `given`, the environment variable `env`, or `file`. The result is empty
+// if there is none. `field` is the configuration key, for error messages.
+Result<Secret> read_secret(std::string_view field, const std::string& env, const std::string& file,
+                           const std::string& given = {});
+
+// Translates the section `redis`, and reads its passwords. Errors: config.
+Result<redis::RedisConfig> redis_config(const CacheConfig& cache);
 
 // The backend types in this build.
 std::vector<std::string> known_backends();

@@ -1,11 +1,13 @@
 #include "ragfs/runtime/setup/lock_advice.h"
 
+#include "ragfs/runtime/setup/provider_descriptor.h"
+
 namespace ragfs {
 
 std::optional<LockAdvice> lock_provider_advice(const Config& config, const StorageProfile& storage) {
   if (config.pathlock.provider != "filesystem" || !storage.may_span_hosts) return std::nullopt;
   const std::string choice =
-      config.cache.provider == "redis"
+      provider_descriptor(config.cache.provider).uses_redis_server
           ? "set pathlock.provider to cache, which keeps the locks in Redis (it needs noeviction and persistence)"
           : "set pathlock.provider to memory if only one process writes (so not with several workers), or else set "
             "cache.provider to redis and pathlock.provider to cache (Redis then needs noeviction and persistence)";

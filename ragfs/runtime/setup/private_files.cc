@@ -14,6 +14,7 @@
 #include "ragfs/clients/s3/aws_profile.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
 namespace {
@@ -68,10 +69,7 @@ std::vector<PrivateFile> files_with_secrets(const Config& config) {
 
 Result<void> check_cache_not_served(const CacheConfig& cache, const MountConfig& mount) {
   // `cache.enabled` is ignored: in the Python module, a later mount starts the cache.
-  std::vector<std::string> directories;
-  if (cache.provider == "embedded") directories = cache.embedded.disk.directories;
-  if (cache.provider == "mooncake") directories.push_back(cache.mooncake.ssd_dir);
-  for (const std::string& directory : directories) {
+  for (const std::string& directory : provider_descriptor(cache.provider).private_directories(cache)) {
     if (!is_served_by(mount, directory)) continue;
     return fail(ErrorCode::config,
                 fmt::format("the cache directory {} is inside the served directory {}, so clients could read and "

@@ -229,13 +229,13 @@ TEST_F(CleanedDirectory, DrainFileAndLostAndFoundAreHonoured) {
   EXPECT_TRUE(std::filesystem::exists(path_of("lost+found/00000000.data")));
 }
 
-TEST_F(CleanedDirectory, LockFileExcludesTheOldReleaseInBothDirections) {
+TEST_F(CleanedDirectory, LockFileExcludesAnotherHostInBothDirections) {
   Files files = fill();
   EXPECT_FALSE(lock_as_other_host());
   files.erase("OWNER");
   restore(files);
-  const OwnedFd old_release = lock_as_other_host();
-  ASSERT_TRUE(old_release);
+  const OwnedFd other_host = lock_as_other_host();
+  ASSERT_TRUE(other_host);
   EXPECT_TRUE(second_finds_it_in_use());
   EXPECT_EQ(snapshot(), files);
 }
