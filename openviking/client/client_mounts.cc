@@ -153,6 +153,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
       .config = config,
       .path = Path(PathView::from_normal(config.path)),
       .backend = std::move(backend),
+      .has_lock_sets = true,
       .is_added_after_start = true,
       .excludes_upstream = is_declared_exclusive || (options_.holds_workspace_lock && config.is_openviking_storage)};
 }

@@ -15,6 +15,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/cache_core.h"
+#include "ragfs/cache/edit_guard.h"
 #include "ragfs/cache/known_lock_files.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
@@ -167,6 +168,7 @@ class CachedFileSystem final : public FileSystem {
 
   BackendCacheState& identity() const { return *mount_.identity(); }
   LockFileCache& lock_files() { return lock_files_; }
+  EditGuard edit_guard() { return {mount_, core_->reader(), replies_}; }
   Coordinator& coordinator() const { return *identity().coordinator; }
 
   // The methods from here to warm_subtree() mostly forward to OutsideChanges, BatchReader, WritePath, Verifier and

@@ -55,6 +55,7 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       ages_(clock, *identity_, revalidate_ns_, config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
+      served_versions_(config.guards_edits ? std::make_unique<ServedVersions>(clock, backend.traits()) : nullptr),
       enabled_(config.enabled),
       confirmations_(backend, ages_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);

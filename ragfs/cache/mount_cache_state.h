@@ -20,6 +20,7 @@
 #include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/confirmations.h"
+#include "ragfs/cache/coherence/served_versions.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/file_system.h"
@@ -58,6 +59,7 @@ struct MountCacheConfig {
   // conflicting lock files, which saves backend requests.
   std::shared_ptr<ObjectLockSupport> logged_locks;
   CachePolicyConfig policy;
+  bool guards_edits = false;  // if true, the mount records the versions that it serves, for EditGuard
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
   std::function<void(PathView)> on_outside_change;
@@ -157,6 +159,9 @@ class MountCacheState {
     }
   }
 
+  // nullptr unless MountCacheConfig::guards_edits is set.
+  ServedVersions* served_versions() const { return served_versions_.get(); }
+
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
   // The latencies of the backend calls that read files and listings after a miss.
@@ -182,6 +187,7 @@ class MountCacheState {
   AgePolicy ages_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
+  const std::unique_ptr<ServedVersions> served_versions_;
   std::atomic<bool> enabled_;
   std::atomic<bool> is_unmounted_{false};
   ScanListener* scanner_ = nullptr;

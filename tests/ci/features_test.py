@@ -45,6 +45,7 @@ FEATURES = {
     "several processes on one host": r"multi_writer\.one_host\.",
     "outside changes of a directory": r"multi_writer\.outside_changes\.editors_and_git",
     "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
+    "edits beside another program": r"upstream\.outside_edits\.edit_keeps",
     "exclusive mounts": r"multi_writer\.exclusive\.an_outside_change",
     "shared: true": r"recovery\.Settings/TwoProcesses\..*_shared",
     "a failover of the cache": r"redis\.Near\w*/RedisCoherence\.Failover",

@@ -81,12 +81,17 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     reads_.count_served_file(paths[i], payload, waited, /*triggers_prefetch=*/false);
     results[i] = std::move(payload);
   };
+  const auto serve_entry = [&](size_t i, ReadPath::Found found) {
+    reads_.record_version(paths[i], found);
+    serve(i, std::move(*found.entry).payload(), found.waited);
+  };
 
   // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::file)) {
       for_backend.push_back(i);
-    } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
+    } else if (std::optional<Bytes> payload =
+                   reads_.try_payload(mount_.cache_path(paths[i]), mount_.served_versions())) {
       serve(i, *std::move(payload), /*waited=*/false);
     } else {
       slots[i] = lookups.add(paths[i], ObjectKind::file);
@@ -101,8 +106,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       slots[i] = kNoSlot;  // A large file, which is cached in blocks, goes through ReadPath::read().
       for_backend.push_back(i);
     } else if (lookups.hit(slots[i]) != nullptr) {
-      ReadPath::Found found = lookups.accept(ctx, slots[i]);
-      serve(i, std::move(*found.entry).payload(), found.waited);
+      serve_entry(i, lookups.accept(ctx, slots[i]));
     } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {
@@ -117,7 +121,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       return;
     }
     ReadPath::Found found = lookups.accept(ctx, slots[i]);
-    if (found.entry) return serve(i, std::move(*found.entry).payload(), found.waited);
+    if (found.entry) return serve_entry(i, std::move(found));
     if (found.timeout) {
       results[i] = std::unexpected(*std::move(found.timeout));
       return;

@@ -51,7 +51,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
 
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
-  std::optional<Bytes> data = try_payload(mount_.cache_path(path));
+  std::optional<Bytes> data = try_payload(mount_.cache_path(path), mount_.served_versions());
   if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
   count_served_file(path, *data, /*waited=*/false, /*triggers_prefetch=*/true);
@@ -106,6 +106,7 @@ ReadPath::Found ReadPath::find_for_read(const Context& ctx, const CachePath& tar
 
 FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) {
   RAGFS_DCHECK(found.entry && found.entry->has_content());
+  record_version(path, found);
   FileContent content;
   if (!range.data_only) content.meta = found.entry->meta();
   content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
@@ -133,6 +134,7 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
     read->waited = true;
   }
   if (read) {
+    if (!read->needs_version_check) record_version(target.path, found);
     mount_.counters().add(found.waited || read->waited ? CacheCounter::file_miss : CacheCounter::file_hit);
     return std::move(read->content);
   }
@@ -172,9 +174,9 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 
 // Force inlining, because every hit in memory runs this function. The compiler's own limits would leave several calls
 // in it.
-[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
+[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target, ServedVersions* served) {
   Validity validity = Validity::valid;
-  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
+  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity, served);
   if (validity == Validity::revalidate_after_serving) mount_.check_later(target.path, ObjectKind::file);
   return payload;
 }
@@ -216,6 +218,7 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
     const Result<Revalidation> checked = replies_.revalidate(ctx, target, entry);
     is_current = checked == Revalidation::renewed;
     found.waited = true;
+    found.is_confirmed = is_current;
     if (!checked && checked.error().code == ErrorCode::timeout) found.timeout = checked.error();
   }
   if (is_current) found.entry = std::move(entry);
@@ -241,6 +244,12 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return std::nullopt;
   mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
+}
+
+void ReadPath::record_version(PathView path, const Found& found) const {
+  ServedVersions* const served = mount_.served_versions();
+  if (served == nullptr || found.is_confirmed) return;
+  served->add(mount_.cache_path(path), found.entry->envelope.info.version, stamp_of(found.entry->envelope.info));
 }
 
 bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {

@@ -33,6 +33,7 @@ class ReadPath {
     std::optional<CacheHit> entry;  // if set, the entry may be served
     bool waited = false;
     std::optional<Error> timeout = {};
+    bool is_confirmed = false;  // the backend has confirmed the entry's version during this call
   };
   struct FoundStat {
     CachedStat answer;
@@ -75,13 +76,16 @@ class ReadPath {
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
   // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
   // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
-  std::optional<Bytes> try_payload(const CachePath& target);
+  // try_payload() adds its hit to `served`, unless that is nullptr, as it is for a search, whose caller edits nothing.
+  std::optional<Bytes> try_payload(const CachePath& target, ServedVersions* served = nullptr);
   std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
   // Looks up a file and may block. Call it after a non-blocking lookup has missed. It returns no entry for a large file
   // that is cached in blocks.
   Found find_file(const Context& ctx, const CachePath& target);
   // Returns the entry that `lookup` has found if it may be served, after revalidating it if necessary.
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
+  // Call this before `found.entry` answers a read of the file's content, so that EditGuard knows the served version.
+  void record_version(PathView path, const Found& found) const;
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
   // True if the listing of an ancestor proves that the path is absent. In that case, it increments the counter

@@ -221,6 +221,9 @@ class WritePath::Write {
       // cover that path, so add its directory to the commit.
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.prefetcher_ != nullptr) writes_.prefetcher_->on_change(change.path);
+      if (ServedVersions* const served = writes_.mount_.served_versions(); served != nullptr && outcome.succeeded) {
+        served->forget(writes_.mount_.cache_path(change.path));
+      }
     }
     const bool defers = needs_late_request_wait(outcome) && writes_.mount_.ages().is_exclusive();
     mutation_.commit({.succeeded = outcome.succeeded,

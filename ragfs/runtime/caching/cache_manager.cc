@@ -301,6 +301,24 @@ void CacheManager::require_revalidation_unless_watched(PathView path) {
   });
 }
 
+std::function<Result<bool>()> CacheManager::prepare_edit_check(PathView path) const {
+  std::function<Result<bool>()> check;
+  (void)for_each_mount(mounts(), path, [&](const ManagedMount& mount, PathView file) -> Result<void> {
+    if (!mount.uses_cache || file.is_root()) return {};
+    const std::shared_ptr<CachedFileSystem> cache = mount.file_system->cache();
+    std::optional<ServedVersion> served = cache->edit_guard().find_served(file);
+    if (served && mount.file_system->is_watched()) {
+      // The cache has not hidden a change that inotify has reported, so such a change must not refuse the edit.
+      mount.file_system->process_events();
+      served = cache->edit_guard().find_served(file);
+    }
+    if (served)
+      check = [cache, file = Path(file), served] { return cache->edit_guard().has_hidden_change(file, *served); };
+    return {};
+  });
+  return check;
+}
+
 CacheProvider& CacheManager::provider() const { return process()->provider(); }
 
 std::function<Result<void>(Deadline)> CacheManager::health_check() const {

@@ -93,6 +93,7 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.is_long_running = settings.is_long_running;
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
+  config.guards_edits = mount.has_lock_sets && !traits.process_local;
   config.policy = policy_config(settings.cache);
   config.blocks = block_config(settings, traits, provider);
   for (const std::string& prefix : mount.config.bypass_prefixes) {

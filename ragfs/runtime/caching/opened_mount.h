@@ -21,6 +21,7 @@ struct OpenedMount {
   MountConfig config;
   Path path;
   std::shared_ptr<Backend> backend;
+  bool has_lock_sets = false;  // true in the Python module, whose callers may read a file and then lock it (EditGuard)
   // True if the mount is added to a running Instance. Its entries are then revalidated once: the cache may hold entries
   // from an earlier mount of the same storage, and other programs may have changed the files since then.
   bool is_added_after_start = false;

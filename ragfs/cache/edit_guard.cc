@@ -1,0 +1,66 @@
+#include "ragfs/cache/edit_guard.h"
+
+#include <string>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
+
+namespace ragfs {
+namespace {
+
+// The longest wait for the invalidation log or the provider. Without their answer, the backend's version decides.
+constexpr int64_t kEditLookupTimeoutMs = 1'000;
+
+}  // namespace
+
+std::optional<ServedVersion> EditGuard::find_served(PathView path) const {
+  const ServedVersions* const versions = mount_.served_versions();
+  if (versions == nullptr) return std::nullopt;
+  const CachePath file = mount_.cache_path(path);
+  const Deadline deadline = Deadline::in_ms(kEditLookupTimeoutMs);
+  std::optional<ServedVersion> served = versions->find(file);
+  if (!served && versions->may_have_evicted(file)) {
+    // The file's record may have been evicted, so assume that its cached entry was served.
+    const std::optional<CacheHit> entry = reader_.peek(file, ObjectKind::file, Reach::provider, deadline);
+    if (entry && !entry->envelope.info.version.empty()) {
+      served = ServedVersion{hash64(entry->envelope.info.version), stamp_of(entry->envelope.info)};
+    }
+  }
+  if (served && file.make_current(deadline) && versions->is_outdated(file, served->stamp)) return std::nullopt;
+  return served;
+}
+
+Result<bool> EditGuard::has_hidden_change(PathView path, const ServedVersion& served) const {
+  const CachePath file = mount_.cache_path(path);
+  // The previous holder of the lock may have written the file after find_served().
+  if (file.make_current(Deadline::in_ms(kEditLookupTimeoutMs)) &&
+      file.check_entry(ObjectKind::file, served.stamp) == Validity::changed) {
+    return false;
+  }
+  RAGFS_ASSIGN_OR_RETURN(const bool is_current, backend_has_version(file, served.version_hash));
+  if (is_current && !served.has_predecessor) return false;
+  mount_.served_versions()->forget(file);
+  return true;
+}
+
+Result<bool> EditGuard::backend_has_version(const CachePath& file, uint64_t version_hash) const {
+  // If the cached entry still has the served version, revalidate that entry. The lock's holder would have to do that at
+  // its first read or stat, so the comparison then costs no additional request.
+  const std::optional<CacheHit> entry =
+      reader_.peek(file, ObjectKind::file, Reach::provider, Deadline::in_ms(kEditLookupTimeoutMs));
+  if (entry && hash64(entry->envelope.info.version) == version_hash) {
+    RAGFS_ASSIGN_OR_RETURN(const Revalidation revalidation, replies_.revalidate(Context(), file, *entry));
+    if (revalidation == Revalidation::renewed) return true;
+  }
+  // A failed revalidation does not prove a change, because a local file's recent version cannot confirm its content.
+  // With this flag, ReplyChecker deletes an entry that the reply contradicts from every provider.
+  Context uncached;
+  uncached.bypass.cache = true;
+  FlaggedResult<std::string> version = replies_.version(uncached, file);
+  if (version) return hash64(*version) == version_hash;
+  if (is_absence(version.error().code) || version.error().code == ErrorCode::is_a_directory) return false;
+  return std::unexpected(std::move(version.error()));
+}
+
+}  // namespace ragfs
