@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Cached files of {{ $labels.mount }} on {{ $labels.instance }} differed from the backend.
-          description: Another program has changed an exclusive mount. If that is expected, set exclusive to false.
+          description: Another program has changed an exclusive mount. If that is expected, remove the setting exclusive.
 
       - alert: RagfsInvalidationBacklog
         expr: ragfs_cache_retry_pending > 0 unless on (job, instance) ragfs_cache_provider_up == 0

@@ -133,7 +133,7 @@ tests:
           - exp_labels: {job: ragfs, instance: a, mount: /s3, severity: warning}
             exp_annotations:
               summary: Cached files of /s3 on a differed from the backend.
-              description: Another program has changed an exclusive mount. If that is expected, set exclusive to false.
+              description: Another program has changed an exclusive mount. If that is expected, remove the setting exclusive.
       - {alertname: RagfsCacheMismatch, eval_time: 25m}
 
   - interval: 1m

@@ -97,28 +97,21 @@ class MountParameters {
   std::optional<Error> error_;
 };
 
-struct UpstreamTtl {
-  std::string_view key;
-  int64_t default_secs;
-};
-
 // The parameters of upstream's own caches in s3fs and sqlfs bound how long an outside change stays unnoticed.
 // They can only shorten `revalidate_ms`, because those caches hold no file contents.
-void parse_cache_parameters(MountParameters& in, std::initializer_list<UpstreamTtl> ttls, MountConfig& mount) {
+void parse_cache_parameters(MountParameters& in, std::initializer_list<std::string_view> ttl_keys, MountConfig& mount) {
   bool enabled = true;
   in.read("cache_enabled", enabled);
   mount.cache = mount.cache && enabled;
-  bool exclusive = mount.is_exclusive();
-  for (const auto& [key, default_secs] : ttls) {
+  for (const std::string_view key : ttl_keys) {
     int64_t secs = 0;  // selects the default, as in upstream
     in.read(key, secs);
     if (secs > 0 && secs <= mount.revalidate_ms / 1000) mount.revalidate_ms = secs * 1000;
-    // A user who has chosen a TTL expects outside changes.
-    if (secs > 0 && secs != default_secs) exclusive = mount.exclusive.value_or(false);
   }
   if (!in.peek("exclusive").is_null() && !in.peek("exclusive").is_boolean()) in.reject("exclusive must be a boolean");
+  bool exclusive = false;
   in.read("exclusive", exclusive);
-  if (exclusive != mount.is_exclusive() || in.peek("exclusive").is_boolean()) mount.exclusive = exclusive;
+  if (in.peek("exclusive").is_boolean()) mount.exclusive = exclusive;
 }
 
 void parse_queuefs(MountParameters& in, bool has_runtime, QueueSection& queue) {
@@ -256,10 +249,10 @@ Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, 
   } else if (type == "queuefs") {
     parse_queuefs(in, has_runtime, mount.queue);
   } else if (type == "sqlfs") {
-    parse_cache_parameters(in, {{"cache_ttl_seconds", 5}}, mount);
+    parse_cache_parameters(in, {"cache_ttl_seconds"}, mount);
     parse_sqlfs(in, mount.sql);
   } else if (type == "s3fs") {
-    parse_cache_parameters(in, {{"cache_ttl", 30}, {"stat_cache_ttl", 60}}, mount);
+    parse_cache_parameters(in, {"cache_ttl", "stat_cache_ttl"}, mount);
     parse_s3fs(in, mount.s3);
   } else if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
     in.reject(fmt::format("Plugin '{}' not registered", type), ErrorCode::plugin);

@@ -1,8 +1,8 @@
 // The upgrade period: the first 15 minutes after a replica of OpenViking has taken over an existing tree.
 //
 // Other replicas may then still run upstream's module, which announces no mutations. OpenViking reads before it locks,
-// so a stale read would become a lost update. The mount therefore revalidates every hit, and is not exclusive. To ask
-// whether a mount is exclusive now, use AgePolicy::is_exclusive().
+// so a stale read would become a lost update. The mount therefore revalidates every hit, and its writes and locks
+// take no shortcuts (MountCacheState::trusts_log()).
 //
 // A period counts only if a replica still runs at its end. After a failed start, a script or an early rollback,
 // upstream is still in use, so the next attempt gets a new period. Thread-safety: may be called from any thread.

@@ -50,14 +50,15 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       identity_(backends.attach(identity_of(config, backend), config.use)),
       cacheable_(config.cacheable && !identity_of(config, backend).empty()),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
-      revalidate_ns_(due_age_ns(config)),
+      is_long_running_(config.is_long_running),
+      writes_trust_absence_(config.exclusive || config.is_openviking_storage),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
-      ages_(clock, *identity_, revalidate_ns_, config.exclusive),
+      ages_(clock, *identity_, due_age_ns(config), config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
       served_versions_(config.guards_edits ? std::make_unique<ServedVersions>(clock, backend.traits()) : nullptr),
       enabled_(config.enabled),
-      confirmations_(backend, ages_, max_confirmation_slots(config)) {
+      confirmations_(backend, ages_, max_confirmation_slots(config), config.checks_access) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
   if (config.enabled && config.exclusive) identity_->coordinator->set_idle_timeout_ms(Scanner::kInUseMs);
 }
@@ -66,12 +67,8 @@ void MountCacheState::report_cached(PathView path, ObjectKind kind) const {
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::stored);
 }
 
-void MountCacheState::report_served_by_listing(PathView path) const {
-  if (checker_ != nullptr) checker_->add_access_check(path);
-}
-
 [[gnu::noinline]] void MountCacheState::check_later(PathView path, ObjectKind kind) const {
-  if (checker_ != nullptr) checker_->add_old_entry(path, kind);
+  if (checker_ != nullptr) checker_->add(path, kind);
 }
 
 void MountCacheState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {

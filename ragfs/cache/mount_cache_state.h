@@ -8,7 +8,6 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <algorithm>
 #include <atomic>
 #include <functional>
 #include <memory>
@@ -44,13 +43,14 @@ struct MountCacheConfig {
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
   // served first and revalidated afterwards; see AgePolicy.
   bool exclusive = false;
-  bool is_long_running = true;        // false in a process that runs one command, whose memory cache is empty
-  bool cached_grep = false;           // grep reads files through the cache and fills it
-  bool cached_encrypted_grep = true;  // like `cached_grep`, for a grep that decrypts the files
+  bool is_openviking_storage = false;  // lets more writes omit a check; see WriteHints
+  bool is_long_running = true;         // false in a process that runs one command, whose memory cache is empty
+  bool cached_grep = false;            // grep reads files through the cache and fills it
+  bool cached_encrypted_grep = true;   // like `cached_grep`, for a grep that decrypts the files
   // True if mkdir() in an object store writes a marker key for the directory. Otherwise mkdir() may store nothing.
   bool has_markers = false;
-  // If true, BackgroundChecker tests whether cached files are still readable. A listing can confirm a file's version,
-  // but does not show that the permission to read the file was revoked.
+  // If true, a file that only listings have confirmed for `revalidate_ms` is revalidated after its next read. A listing
+  // can confirm a file's version, but does not show that the permission to read the file was revoked.
   bool checks_access = false;
   std::shared_ptr<KeyLister> key_lister;  // lists the backend's keys for scans; nullptr if the mount should not scan
   int64_t scan_requests_per_minute = 0;
@@ -115,23 +115,16 @@ class MountCacheState {
   // True if a listing that was read at `listed_at_ns` (CacheClock::now_ns()) is recent enough to prove that `path` is
   // absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
-    const bool is_too_old = has_short_absence(path) && clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
-    if (!is_too_old && ages_.is_recent(listed_at_ns)) return true;
-    return ages_.relies_on_log(path, listed_at_ns);
+    return ages_.is_recent(listed_at_ns) || ages_.relies_on_log(path, listed_at_ns);
   }
-  // Before a write, an object store backend checks that the path is not a directory and that no ancestor is a file.
-  // Returns true if cached entries may replace the requests of both checks (WriteHints), even entries whose age
-  // requires a background revalidation.
-  bool answers_write_checks() const { return ages_.is_exclusive(); }
-  // A cached entry may replace one of the backend's checks before a write only if its Validity is at least this good.
-  Validity worst_validity_for_writes() const {
-    return answers_write_checks() ? Validity::revalidate_after_serving : Validity::valid;
-  }
-  // A reader of `path` may share another caller's running backend read (single-flight) only if that read began less
-  // than this long ago. INT64_MAX = no limit.
-  int64_t max_flight_age_ns(PathView path) const {
-    return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
-  }
+  // True if a write may rely on a cached absence to know that its path is not a directory; see WriteHints.
+  bool writes_trust_absence() const { return writes_trust_absence_; }
+  // True if plain writes may get a condition (CachedTarget). The first such write probes the object store, which a
+  // single command should not pay for unless it is expected to run beside RAGFS servers.
+  bool adds_write_conditions() const { return is_long_running_ || writes_trust_absence_; }
+  // A reader may share another caller's running backend read (single-flight) only if that read began less than this
+  // long ago. INT64_MAX = no limit.
+  int64_t max_flight_age_ns() const { return max_age_ns_; }
 
   // Call this before the mount serves its first call. `scanner` must exist until the mount's last call has returned.
   void set_scanner(ScanListener* scanner) { scanner_ = scanner; }
@@ -146,9 +139,6 @@ class MountCacheState {
   // Queues a background revalidation of an entry that was used although its age requires a revalidation. The kind
   // `subtree` means the record in KnownDirectories that `path` is a directory.
   void check_later(PathView path, ObjectKind kind) const;
-  // Reports that a cached file was revalidated with the version in its parent's listing. A listing does not show
-  // whether the file is still readable, so this asks BackgroundChecker to test that.
-  void report_served_by_listing(PathView path) const;
 
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
@@ -169,12 +159,6 @@ class MountCacheState {
   LatencyHistogram& list_latency() const { return list_latency_; }
 
  private:
-  // The absence of a directory summary (.abstract.md or .overview.md) is cached for only this long. OpenViking polls
-  // for the summaries of a new directory, and another program may write them.
-  static constexpr int64_t kSummaryAbsenceNs = kNsPerSec;
-  bool has_short_absence(PathView path) const {
-    return revalidate_ns_ != 0 && (path.name() == ".abstract.md" || path.name() == ".overview.md");
-  }
   void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
 
   FileSystem& backend_;
@@ -182,7 +166,8 @@ class MountCacheState {
   const std::shared_ptr<BackendCacheState> identity_;
   const bool cacheable_;
   const bool tracks_hot_keys_;
-  const int64_t revalidate_ns_;
+  const bool is_long_running_;
+  const bool writes_trust_absence_;
   const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;
   const MountPolicy policy_;

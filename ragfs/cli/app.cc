@@ -108,7 +108,7 @@ class CommandLine {
     app_.add_flag("--bypass-cache", options.bypass_cache, "read from the backend instead of the cache");
     app_.add_flag_function(
         "--exclusive", [&options](int64_t count) { options.exclusive = count > 0; },
-        "only RAGFS writes the bucket or database; --exclusive=false if others do");
+        "no other program writes the storage, so serve old entries before checking them");
   }
 
   void add_list_commands() {

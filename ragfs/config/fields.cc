@@ -72,11 +72,9 @@ const Section& mount_fields() {
                     "reports it at once.")
               .range(1, kDayMs, "ms"),
           field("exclusive", &MountConfig::exclusive)
-              .help("s3fs and sqlfs: only RAGFS is expected to write this storage. Old cached objects are then served "
-                    "at once and revalidated afterwards, so the first reads after a change by another program can be "
-                    "stale. Default: true for sqlfs and for OpenViking's storage, unless `shared` or `revalidate_ms` "
-                    "is changed. In S3, an explicit true also saves most reads of lock files. Do not set it while "
-                    "OpenViking's own module writes the bucket, because its locks could be missed."),
+              .help("s3fs and sqlfs: no other program writes this storage. Cached objects older than `revalidate_ms` "
+                    "are then served at once and revalidated afterwards, which saves the periodic scans of a very "
+                    "large tree. A change by another program can stay unnoticed for a day. Default: false."),
           field("cached_grep", &MountConfig::cached_grep)
               .help(
                   "Run `grep` on cached listings and read its files through the cache. If false, it reads the backend "
@@ -458,9 +456,8 @@ const Section& python_fields() {
            .help("`revalidate_ms` of the module's mounts: how long a change made outside RAGFS may stay unnoticed.")
            .range(1, kDayMs, "ms"),
        field("exclusive", &PythonConfig::exclusive)
-           .help("`exclusive` of the module's s3fs and sqlfs mounts. Set it to false if other programs write them. "
-                 "With true, OpenViking's replicas have no upgrade period and save most reads of lock files, so "
-                 "OpenViking's own module must not write the bucket."),
+           .help("`exclusive` of the module's s3fs and sqlfs mounts. With true, OpenViking's replicas have no upgrade "
+                 "period, so OpenViking's own module must not write the bucket."),
        field("metrics_listen", &PythonConfig::metrics_listen)
            .help("IP:PORT on which the module serves `GET /metrics`, without authentication; empty: disabled.")},
       {}};

@@ -136,8 +136,6 @@ Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<cons
   return committed;
 }
 
-OutsideChangeHistory& Coordinator::outside_changes() { return parts_->follower.outside_changes(); }
-
 void Coordinator::report_outside_change(std::vector<ObjectId> objects, Deadline deadline) {
   parts_->follower.require_new_floor(FloorCause::outside_change);
   // This call appends the mark that reports the outside change.

@@ -20,7 +20,6 @@
 
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/coordination/log_view.h"
-#include "ragfs/coordination/outside_change_history.h"
 #include "ragfs/coordination/startup_phase.h"
 #include "ragfs/coordination/unknown_outcomes.h"
 
@@ -178,8 +177,6 @@ class Coordinator {
   // Does nothing if some mutations might be missing from the log, for example because the epoch lease has ended. Sends
   // no request.
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
-  // The history of the outside changes that any node has reported in the log.
-  OutsideChangeHistory& outside_changes();
   // Reports that `objects` may have changed without an entry in the log. Appends a mark, so that this node revalidates
   // its older cache entries of these objects. If the append fails, is_current() is false until the floor has been
   // raised.

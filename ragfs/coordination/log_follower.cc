@@ -239,7 +239,6 @@ void LogFollower::apply(const LogReply& reply) {
   for (const LogEntry& entry : reply.entries) {
     if (entry.kind == LogEntryKind::expiry) unknown_outcomes_.add(entry.objects);
     if (reports_outside_change(entry) && entry.position > view_.position()) {
-      outside_changes_.add();
       count_floor_rise(FloorCause::outside_change);
     }
   }

@@ -14,7 +14,6 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/deferred_wait.h"
-#include "ragfs/coordination/outside_change_history.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -123,7 +122,6 @@ class LogFollower {
 
   const UnknownOutcomes& unknown_outcomes() const { return unknown_outcomes_; }
   DeferredWait& deferred_wait() { return deferred_wait_; }
-  OutsideChangeHistory& outside_changes() { return outside_changes_; }
   bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
   void renew_presence_lease(const LogSession& session);
@@ -222,7 +220,6 @@ class LogFollower {
   // When the upgrade period ends, or never() outside that period. Written under mutex_.
   std::atomic<Deadline> unwatched_until_{Deadline::never()};
   UnknownOutcomes unknown_outcomes_{clock_};
-  OutsideChangeHistory outside_changes_{clock_};
   DeferredWait deferred_wait_;
 
   mutable Mutex mutex_;

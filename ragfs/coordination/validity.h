@@ -11,8 +11,9 @@ namespace ragfs {
 
 enum class Validity : uint8_t {
   valid,
-  // These two values result from the content's age.
-  revalidate_after_serving,   // Exclusive mounts only: a read may use the content, but must queue a revalidation.
+  // These two values result from the content's age. The first applies to an old entry of an exclusive mount, and to a
+  // file that only listings have confirmed lately (Confirmations::needs_access_check()).
+  revalidate_after_serving,   // A read may use the content, but must queue a revalidation.
   revalidate_before_serving,  // A read may use the content only after the backend has confirmed its version.
   // These three values result from the invalidation log.
   unconfirmed,  // The node may have missed a change. A file needs revalidation, and a listing is read again.

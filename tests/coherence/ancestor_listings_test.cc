@@ -90,8 +90,9 @@ TEST_F(AncestorListingsTest, OutsideChangesAppearWithinTheBounds) {
   put_in_backend("/a/b/.abstract.md", "summary");
   EXPECT_EQ(read("/a/live/f"), "live");
   EXPECT_EQ(read("/a/b/.abstract.md"), "ERROR not_found");
-  clock.advance_ms(1'000);
+  clock.advance_ms(60'000);
   EXPECT_EQ(read("/a/b/.abstract.md"), "summary");
+  EXPECT_EQ(stat_size("/a/none"), "ERROR not_found");
   put_in_backend("/a/late", "late");
   EXPECT_EQ(read("/a/late"), "ERROR not_found");
   clock.advance_ms(60'000);

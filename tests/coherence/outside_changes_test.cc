@@ -63,23 +63,13 @@ class OutsideChangesTest : public HookedFixture {
   MountCacheConfig mount;
 };
 
-TEST_F(OutsideChangesTest, AbsenceOfASummaryIsTrustedForOneSecond) {
+TEST_F(OutsideChangesTest, AListingProvesTheAbsenceOfAnyNameForRevalidateMs) {
   EXPECT_EQ(list("/d"), "f same");
-  EXPECT_EQ(read("/d/.abstract.md"), "ERROR not_found");
-  for (const char* path : {"/d/.abstract.md", "/d/.overview.md", "/d/other"}) put_in_backend(path, "new");
-  clock.advance_ms(999);
-  EXPECT_EQ(read("/d/.abstract.md"), "ERROR not_found");
-  EXPECT_EQ(stat_size("/d/.overview.md"), "ERROR not_found");
+  for (const char* path : {"/d/.overview.md", "/d/other"}) put_in_backend(path, "new");
+  clock.advance_ms(kRevalidateMs - 1);
+  for (const char* path : {"/d/.overview.md", "/d/other"}) EXPECT_EQ(stat_size(path), "ERROR not_found");
   clock.advance_ms(1);
-  const Path overview = path_of("/d/.overview.md");
-  const PathView batch[] = {overview};
-  EXPECT_EQ(stat_size("/d/other"), "ERROR not_found");  // the next call refreshes the listing
-  EXPECT_EQ(read("/d/.abstract.md"), "new");
-  EXPECT_EQ(stat_size("/d/.overview.md"), "3");
-  EXPECT_TRUE(cached->exists(ctx, overview).value());
-  EXPECT_TRUE(cached->stat_many(ctx, batch).front());
-  clock.advance_ms(kRevalidateMs - 1'000);
-  EXPECT_EQ(stat_size("/d/other"), "3");
+  for (const char* path : {"/d/.overview.md", "/d/other"}) EXPECT_EQ(stat_size(path), "3");
 }
 
 TEST_F(OutsideChangesTest, SlowReadDoesNotExtendAnAbsence) {

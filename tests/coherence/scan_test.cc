@@ -155,6 +155,58 @@ TEST_F(Scans, PauseAfterFifteenIdleMinutes) {
   EXPECT_EQ(read_files(0, 20), 0U);
 }
 
+TEST_F(Scans, CoverOnlyTheRangesThatWereReadInTheLastFifteenMinutes) {
+  create_tree(200);  // 25 pages
+  read_files(0, 200);
+  walk_all();
+  EXPECT_EQ(read_twice_a_second(100, 101, 17 * 60), 0U);
+  const uint64_t before = requests();
+  EXPECT_EQ(read_twice_a_second(100, 101, 10 * 45), 0U);
+  EXPECT_EQ(requests() - before, 10U) << "one page for each scan";
+}
+
+TEST_F(Scans, OneReadAfterAnIdleHourDoesNotKeepTheTreeScanned) {
+  create_tree(200);
+  read_files(0, 200);
+  sleep_ms(60 * 60'000);
+  EXPECT_EQ(read_files(100, 101), 1U);
+  sleep_ms(4 * 60'000);
+  const uint64_t before = requests();
+  sleep_ms(10 * 45'000);
+  EXPECT_LE(requests() - before, 10U);
+}
+
+TEST_F(Scans, AFileThatOnlyListingsHaveConfirmedIsCheckedOnceAfterItsRead) {
+  config.checks_access = true;
+  const auto checks = [&] { return cached->count(CacheCounter::background_check); };
+  for (const bool is_scanned : {true, false}) {
+    create_tree(5);
+    read_files(0, 5);
+    lister->on_page = [&](Result<KeyPage>& page) {
+      if (!is_scanned) page = fail(ErrorCode::permission_denied, "denied");
+    };
+    for (const uint64_t period : {1, 2}) {
+      sleep_ms(130'000);
+      EXPECT_EQ(checks(), 3 * (period - 1)) << "no check without a read";
+      ASSERT_TRUE(cached->read_dir(ctx, file(0).view().parent()));
+      for (int round = 0; round < 3; ++round, sleep_ms(1'000)) EXPECT_EQ(read_files(0, 3), 0U);
+      EXPECT_EQ(checks(), 3 * period) << is_scanned;
+    }
+    cached.reset();
+  }
+}
+
+TEST_F(Scans, AReadOfARemovedFileNeedsOnlyItsVersionCheck) {
+  create_tree(2);
+  read_files(0, 2);
+  for (const size_t n : {0, 1}) ASSERT_TRUE(store->remove(ctx, file(n)));
+  sleep_ms(60'000);
+  store->waits = 0;
+  EXPECT_EQ(cached->read(ctx, file(0), 0, 0).error().code, ErrorCode::not_found);
+  EXPECT_FALSE(cached->exists(ctx, file(1)).value());
+  EXPECT_EQ(store->waits, 2U);
+}
+
 TEST_F(Scans, AFailedScanIsRepeatedBeforeEntriesAreDue) {
   create_tree(20);
   read_files(0, 20);
@@ -170,7 +222,7 @@ TEST_F(Scans, AFailedScanIsRepeatedBeforeEntriesAreDue) {
 TEST_F(Scans, ConfirmationsAreBoundedAndTheirSlotsReused) {
   restart();
   const AgePolicy ages(core->clock(), cached->identity(), kNsPerSec, /*exclusive=*/false);
-  Confirmations table(*store, ages, 4'096);
+  Confirmations table(*store, ages, 4'096, /*checks_access=*/false);
   const auto add_many = [&](size_t from) {
     const ReadStart start{cached->coordinator().view().now(), core->clock().now_ns()};
     size_t found = 0;

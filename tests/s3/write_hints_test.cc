@@ -1,4 +1,4 @@
-// The cache of an exclusive mount answers the checks before a write, and a wrong entry never refuses or skips one.
+// The cache answers the checks before a write, and a wrong entry never refuses or skips one.
 #include <fmt/format.h>
 
 #include <array>
@@ -17,7 +17,7 @@ class S3WriteHints : public S3TwoNodes {
  protected:
   static constexpr int64_t kOldMs = 61'000;
 
-  S3WriteHints() { mount.exclusive = true; }
+  S3WriteHints() { mount.is_openviking_storage = true; }
   std::shared_ptr<CacheProvider> make_provider() override {
     EmbeddedConfig embedded;
     embedded.dram_bytes = 16 << 20;
@@ -46,8 +46,8 @@ class S3WriteHints : public S3TwoNodes {
     proxy.set_handler({});
     return std::string((*counts)[0] > 0 ? "LIST " : "") + ((*counts)[1] > 0 ? "HEAD " : "");
   }
-  // Runs each mutation that creates or replaces a file, and expects these checks.
-  void expect_checks(std::string_view of_write, std::string_view of_others) {
+  // Runs each mutation that replaces or creates a file, and expects these checks.
+  void expect_checks(std::string_view of_replacement, std::string_view of_creation) {
     const auto expect = [&](std::string_view expected, const auto& operation) {
       list("/a/d");
       const std::string name = fmt::format("/a/d/new{}", ++names_);
@@ -56,15 +56,15 @@ class S3WriteHints : public S3TwoNodes {
     };
     const PathView file = P("/a/d/f");
     const auto put_file = [&](PathView path, WriteFlag flag) { return ours->write(ctx, path, "z", 0, flag); };
-    expect(of_write, [&](PathView) { return put_file(file, WriteFlag::create); });
-    expect(of_write, [&](PathView path) { return put_file(path, WriteFlag::create); });
-    expect(of_write, [&](PathView path) { return put_file(path, WriteFlag::create_new); });
-    expect(of_write, [&](PathView path) { return ours->create(ctx, path); });
-    expect(of_others, [&](PathView path) { return ours->copy(ctx, file, path); });
-    expect(of_others, [&](PathView path) {
+    expect(of_replacement, [&](PathView) { return put_file(file, WriteFlag::create); });
+    expect(of_creation, [&](PathView path) { return put_file(path, WriteFlag::create); });
+    expect(of_creation, [&](PathView path) { return put_file(path, WriteFlag::create_new); });
+    expect(of_creation, [&](PathView path) { return ours->create(ctx, path); });
+    expect(of_creation, [&](PathView path) { return ours->copy(ctx, file, path); });
+    expect(of_creation, [&](PathView path) {
       return ours->write_many(ctx, std::array{WriteItem{path, "1"}, WriteItem{file, "2"}}).front();
     });
-    expect(of_others, [&](PathView path) {
+    expect(of_creation, [&](PathView path) {
       return ours->copy_many(ctx, std::array{CopyItem{file, path}, CopyItem{file, P("/a/d/first")}}).front();
     });
   }
@@ -82,29 +82,41 @@ class S3WriteHints : public S3TwoNodes {
   int names_ = 0;
 };
 
+TEST_F(S3WriteHints, OpenVikingsStorageSendsNoChecksWithinTheBound) {
+  warm_up();
+  expect_checks("", "");
+  age_ms = kOldMs;
+  expect_checks("LIST HEAD ", "LIST HEAD ");
+}
+
 TEST_F(S3WriteHints, AnExclusiveMountSendsNoChecks) {
+  mount.is_openviking_storage = false;
+  mount.exclusive = true;
+  ours = open_node();
   warm_up();
   expect_checks("", "");
   age_ms = kOldMs;
   expect_checks("", "");
 }
 
-TEST_F(S3WriteHints, OtherMountsKeepTheListing) {
-  const auto expect_listings = [&](const char* what) {
-    SCOPED_TRACE(what);
-    (void)fs->remove_all(ctx, P("/a"));
-    ours = open_node();
-    warm_up();
-    if (what == std::string_view("upgrade period")) {
-      ours->coordinator().set_unwatched("test", Deadline::in_ms(900'000), StartupPhase::none);
-      ASSERT_FALSE(ours->is_exclusive());
-      return expect_checks("LIST HEAD ", "LIST HEAD ");
-    }
-    expect_checks("LIST ", "LIST HEAD ");
-  };
-  expect_listings("upgrade period");
-  mount.exclusive = false;
-  expect_listings("not exclusive");
+TEST_F(S3WriteHints, OtherMountsKeepTheListingOfAnAbsentPath) {
+  mount.is_openviking_storage = false;
+  ours = open_node();
+  warm_up();
+  expect_checks("", "LIST ");
+}
+
+TEST_F(S3WriteHints, AnUpgradePeriodKeepsAllChecks) {
+  warm_up();
+  ours->coordinator().set_unwatched("test", Deadline::in_ms(900'000), StartupPhase::none);
+  expect_checks("LIST HEAD ", "LIST HEAD ");
+}
+
+TEST_F(S3WriteHints, ASharedMountKeepsAllChecks) {
+  mount.use.shared = true;
+  ours = open_node();
+  warm_up();
+  expect_checks("LIST HEAD ", "LIST HEAD ");
 }
 
 TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {
@@ -115,7 +127,7 @@ TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {
   EXPECT_EQ(overwrite({.bypass = {.cache = true}}), "LIST HEAD ");
   ours->require_revalidation(P("/a"));  // as a new path lock does
   EXPECT_EQ(overwrite(ctx), "LIST HEAD ");
-  clock.advance_ms(AgePolicy::kMaxUncheckedNs / kNsPerMs);
+  clock.advance_ms(kOldMs);
   EXPECT_EQ(overwrite(ctx), "LIST HEAD ");
 }
 
@@ -183,6 +195,8 @@ TEST_F(S3WriteHints, ReplacingOurNewEmptyFileNeedsNoHead) {
 // Applies random mutations to our node, and to an uncached copy of the tree that serves as the model.
 class S3WriteHintsModel : public S3WriteHints, public ::testing::WithParamInterface<const char*> {
  protected:
+  S3WriteHintsModel() { mount.exclusive = true; }  // so that old entries, which may be wrong, answer checks too
+
   static constexpr std::array kPaths = {"/t/a", "/t/b", "/t/a/a", "/t/a/b", "/t/b/a", "/t/a/a/a"};
 
   struct Step {
@@ -247,7 +261,7 @@ TEST_P(S3WriteHintsModel, NeverRefusesOrSkipsAMutation) {
     };
     const Step step = any_step("ours");
     SCOPED_TRACE(fmt::format("step {}: operation {} of {}", i, step.operation, step.path.text()));
-    if (has_wrong_entries) restart();  // a node that has noticed outside changes is not exclusive
+    if (has_wrong_entries) restart();  // an outside change that was noticed has raised the floor
     for (const PathView dir : {P("/t"), step.path.parent()}) (void)ours->read_dir(ctx, dir);
     (void)ours->read(ctx, step.path, 0, 0);
     Step earlier = any_step("other");

@@ -10,7 +10,7 @@ bool is_in_system_directory(PathView path) { return path.name() == "_system" || 
 
 }  // namespace
 
-bool AgePolicy::is_meant_exclusive() const {
+bool AgePolicy::is_exclusive() const {
   return is_configured_exclusive_ && !tree_.coordinator->has_unannounced_writes() &&
          !tree_.coordinator->is_in_upgrade_period();
 }

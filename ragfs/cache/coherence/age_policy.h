@@ -1,6 +1,7 @@
 // AgePolicy: decides from the age of an entry whether it must be revalidated. This limits how long a change by another
 // program (an outside change) stays unnoticed in one mount. Writes through RAGFS are not its concern, because the
-// invalidation log covers them. See docs/internals/consistency.md, "Exclusive mounts".
+// invalidation log covers them. Unless the mount is exclusive, an entry is served only if the backend has confirmed it
+// within `revalidate_ms`. See docs/internals/consistency.md, "Outside changes".
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -19,18 +20,14 @@ class AgePolicy {
   // The references must outlive this object, and `tree` must keep its Coordinator (BackendRegistry::attach()). An entry
   // is "recent" until its age reaches `revalidate_ns`; with 0, it stays recent forever.
   AgePolicy(const CacheClock& clock, const BackendCacheState& tree, int64_t revalidate_ns, bool exclusive)
-      : clock_(clock),
-        tree_(tree),
-        outside_changes_(tree.coordinator->outside_changes()),
-        revalidate_ns_(revalidate_ns),
-        is_configured_exclusive_(exclusive) {}
+      : clock_(clock), tree_(tree), revalidate_ns_(revalidate_ns), is_configured_exclusive_(exclusive) {}
 
   const CacheClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
   // Decides from its age whether the entry of `path` that was read at `time_ns` needs a revalidation. Returns `valid`,
   // `revalidate_after_serving` or `revalidate_before_serving`.
   Validity classify(PathView path, int64_t time_ns) const {
-    if (is_recent(time_ns)) return needs_early_check(time_ns) ? Validity::revalidate_after_serving : Validity::valid;
+    if (is_recent(time_ns)) return Validity::valid;
     return relies_on_log(path, time_ns) ? Validity::revalidate_after_serving : Validity::revalidate_before_serving;
   }
   // True if an entry that was read at `time_ns` is so old that it must be revalidated before it is served, whatever its
@@ -45,28 +42,13 @@ class AgePolicy {
 
   // True if the mount is configured as exclusive, and no RAGFS process is expected to write the backend without
   // appending to the log. It is false during an upgrade period, and while such a process is known to exist.
-  bool is_meant_exclusive() const;
-  // True if the mount currently expects no outside changes. Unlike is_meant_exclusive(), it is false while repeated
-  // outside changes suggest that another program keeps writing the backend (is_suspended()).
-  bool is_exclusive() const { return is_meant_exclusive() && !is_suspended(); }
-  // True if the mount is configured as exclusive, but repeated outside changes suggest that another program keeps
-  // writing its backend. The mount then behaves like a non-exclusive mount.
-  bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
+  bool is_exclusive() const;
 
  private:
-  // True if serving the entry should also queue a background revalidation, although the entry is younger than
-  // `revalidate_ns`. That applies from half that age, while an exclusive mount keeps finding outside changes
-  // (is_suspended()). Each reported outside change makes all processes revalidate their entries at the same time.
-  // Without this rule, no process would ask the backend again, and so find the next change, for a whole
-  // `revalidate_ns`.
-  bool needs_early_check(int64_t time_ns) const {
-    return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
-  }
   bool may_be_unchecked(int64_t time_ns) const { return is_exclusive() && !clock_.has_age(time_ns, kMaxUncheckedNs); }
 
   const CacheClock& clock_;
   const BackendCacheState& tree_;
-  const OutsideChangeHistory& outside_changes_;
   const int64_t revalidate_ns_;
   const bool is_configured_exclusive_;
 };

@@ -106,6 +106,7 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
   Validity confirmed = validate_entry(at, renewed, at.check_entry(renewed.kind, start->stamp));
   if (!rule_enabled(Rule::kConfirmationStamp)) confirmed = Validity::valid;
   if (is_servable(confirmed)) {
+    if (at.confirmations->needs_access_check(at, entry.info)) confirmed = Validity::revalidate_after_serving;
     entry.info = renewed;
     return confirmed;
   }

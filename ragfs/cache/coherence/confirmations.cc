@@ -23,6 +23,8 @@ constexpr uint64_t kSlotUsedFlag = 1;
 // unchanged. A separate slot records that the backend has verified the content of such an entry. The key of that slot
 // has this value in place of an ObjectKind.
 constexpr uint64_t kContentProof = 0x100;
+// Likewise for the slot that records that a file could be read. It has no version.
+constexpr uint64_t kAccessProof = 0x101;
 
 // Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.
 uint64_t confirmation_id(const CachePath& at, uint64_t kind) {
@@ -56,8 +58,8 @@ struct Confirmations::Slot {
   uint64_t id() const { return flagged_id & ~kSlotUsedFlag; }
 };
 
-Confirmations::Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots)
-    : backend_(backend), ages_(ages), max_slots_(std::min(max_slots, kMaxSlots)) {}
+Confirmations::Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots, bool checks_access)
+    : backend_(backend), ages_(ages), max_slots_(std::min(max_slots, kMaxSlots)), checks_access_(checks_access) {}
 
 Confirmations::~Confirmations() {
   for (size_t i = 0; i < table_count_; ++i) ::munmap(tables_[i], (kMinSlots << i) * sizeof(Slot));
@@ -108,6 +110,16 @@ std::optional<ReadStart> Confirmations::find_for(const CachePath& at, const Deco
   if (!backend_.proves_content(info.version, entry.payload)) return std::nullopt;
   add_id(proof, entry_hash, *start);
   return start;
+}
+
+bool Confirmations::needs_access_check(const CachePath& at, const EnvelopeInfo& entry) const {
+  if (!checks_access_ || entry.kind != ObjectKind::file || ages_.is_recent(entry.filled_at_ns)) return false;
+  const std::optional<ReadStart> access = find_id(confirmation_id(at, kAccessProof), 0, at.view().now().epoch);
+  return !access || !ages_.is_recent(access->time_ns);
+}
+
+void Confirmations::add_access(const CachePath& at, const ReadStart& start) {
+  if (checks_access_) add_id(confirmation_id(at, kAccessProof), 0, start);
 }
 
 std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const {

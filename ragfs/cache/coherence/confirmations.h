@@ -42,8 +42,8 @@ class Confirmations {
   static constexpr uint64_t kIsDirectory = 1;
 
   // The references must outlive this object. A recorded version expires at the age at which `ages` would no longer
-  // serve an entry without revalidating it first.
-  Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots);
+  // serve an entry without revalidating it first. `checks_access` is MountCacheConfig::checks_access.
+  Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots, bool checks_access);
   ~Confirmations();
   Confirmations(const Confirmations&) = delete;
   Confirmations& operator=(const Confirmations&) = delete;
@@ -72,6 +72,13 @@ class Confirmations {
   // cached content. A success of that test is stored for later calls, which briefly takes a lock.
   std::optional<ReadStart> find_for(const CachePath& at, const DecodedEnvelope& entry);
 
+  // An object store can allow listing a file but deny reading it, so a listing does not show that access was revoked.
+  // needs_access_check() is true if `entry` is a file for which no request of its own has succeeded within
+  // `revalidate_ms`. It takes no lock. add_access() records such a request if the entry was not stored again after it.
+  bool checks_access() const { return checks_access_; }
+  bool needs_access_check(const CachePath& at, const EnvelopeInfo& entry) const;
+  void add_access(const CachePath& at, const ReadStart& start);
+
  private:
   struct Slot;
   static constexpr size_t kMinSlots = size_t{1} << 10;
@@ -91,6 +98,7 @@ class Confirmations {
   const FileSystem& backend_;
   const AgePolicy& ages_;
   const size_t max_slots_;
+  const bool checks_access_;
   Mutex mutex_;  // serializes writers
   FingerprintSet bulk_;
   uint64_t bulk_epoch_ RAGFS_GUARDED_BY(mutex_) = 0;

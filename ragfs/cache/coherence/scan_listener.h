@@ -17,7 +17,6 @@ class ScanListener {
     // A reader has found an entry that is too old, is from before a part of the log that this process may have missed
     // (below the floor), or is of another epoch.
     needs_revalidation,
-    outside_change,  // this process has found a change by another program in an exclusive mount
   };
 
   virtual ~ScanListener() = default;

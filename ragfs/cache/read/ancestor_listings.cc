@@ -249,7 +249,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   }
   const uint64_t key = ~dir.absence_id();
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
-  Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, path, limit);
+  Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, limit);
   if (listing) {
     hints_.set(failed_recheck_key(dir), 0);
     const size_t entries = (*listing)->size();

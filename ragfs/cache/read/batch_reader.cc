@@ -122,8 +122,9 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     }
     ReadPath::Found found = lookups.accept(ctx, slots[i]);
     if (found.entry) return serve_entry(i, std::move(found));
-    if (found.timeout) {
-      results[i] = std::unexpected(*std::move(found.timeout));
+    if (found.error) {
+      reads_.count_miss(paths[i], /*triggers_prefetch=*/false);
+      results[i] = std::unexpected(*std::move(found.error));
       return;
     }
     if (reads_.is_unlisted(ctx, lookups.target(slots[i]), found.waited)) {
@@ -149,7 +150,9 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   // Stop after the first timeout. Otherwise an unresponsive backend would cost one timeout per file.
   std::atomic<bool> has_timed_out{false};
   executor_.for_each_read(mount_, slots.size(), [&](size_t i) {
-    if (!has_timed_out && lookups.accept(ctx, slots[i]).timeout) has_timed_out = true;
+    if (has_timed_out) return;
+    const std::optional<Error> error = lookups.accept(ctx, slots[i]).error;
+    if (error && error->code == ErrorCode::timeout) has_timed_out = true;
   });
 }
 
@@ -177,8 +180,8 @@ class BatchReader::StatLookups {
   // if neither can answer. May call the backend if the file's entry needs a revalidation.
   bool serve(const Context& ctx, size_t i, Result<FileInfo>& result) {
     const ReadPath::Found file = lookups_.accept(ctx, slots_[i].file);
-    if (file.timeout) {
-      result = std::unexpected(*file.timeout);
+    if (file.error) {
+      result = std::unexpected(*file.error);
     } else if (file.entry) {
       result = ReadPath::stat_from_file(paths_[i], *file.entry);
     } else {

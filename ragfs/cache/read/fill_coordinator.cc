@@ -148,8 +148,7 @@ ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) co
 template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountCacheState& mount,
                                                         const CachePath& target, ObjectKind kind,
-                                                        InflightTable<T>& flights, int64_t max_flight_age_ns,
-                                                        uint64_t range_hash) {
+                                                        InflightTable<T>& flights, uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.start = start.stamp, .fill = start};
   // True if this reader may join a backend read that began at `stamp`. The path must be unchanged since then both as a
@@ -164,7 +163,6 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
-    const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
     // Without a log, do not join a backend read that is already running. Only a read that begins after the start of
     // this call is known to include every completed mutation.
     std::shared_ptr<Flight<T>> too_early;
@@ -173,7 +171,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       too_early = flights.await_present_flight(key, Deadline::in_ns(wait_ns));
     }
     const int64_t now_ns = too_early ? clock_.now_ns() : start.time_ns;
-    auto entry = flights.enter(key, start.stamp, now_ns, max_age_ns, is_valid, too_early.get());
+    auto entry = flights.enter(key, start.stamp, now_ns, mount.max_flight_age_ns(), is_valid, too_early.get());
     if (entry.role == InflightTable<T>::Role::leader) {
       ticket.lead.emplace(*std::move(entry.lead));
       ticket.began_ns = now_ns;
@@ -228,7 +226,7 @@ Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountCacheSta
   // Only reads with the same `range_hash` share a backend read. The secret seed keeps users from constructing different
   // ranges with equal hashes.
   const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
-  FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, INT64_MAX, range_hash);
+  FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, range_hash);
   return load_file(ctx, mount, target, ticket, range);
 }
 
@@ -238,11 +236,11 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountCacheSt
 }
 
 Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount,
-                                                     const CachePath& target, PathView descendant, size_t max_entries) {
+                                                     const CachePath& target, size_t max_entries) {
   // Only reads with the same `max_entries` share a backend read. Otherwise a stat could join an unlimited listing, and
   // wait for all pages of a large directory.
-  FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
-                                             mount.max_flight_age_ns(descendant), mix64(max_entries));
+  FlightTicket<SharedListing> ticket =
+      admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mix64(max_entries));
   Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
   if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
   return listing;
@@ -358,7 +356,7 @@ Result<FileContent> FillCoordinator::read_caching_absence(const Context& ctx, co
 }
 
 bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
-                            uint64_t version_hash, ReadStart fill) {
+                            uint64_t version_hash, ReadStart fill, ObjectKind source) {
   const EnvelopeInfo& info = entry.envelope.info;
   const bool same = version_hash == hash64(info.version);
   RAGFS_PAUSE_POINT("revalidate.version_read");
@@ -374,9 +372,14 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
   // because a put would write the whole file to the disk again. Other providers get a put. In a shared provider, the
   // renewed entry also saves the other processes their revalidation.
   const ProviderCapabilities& provider = tiers_.provider().capabilities();
-  if (provider.by_hash && provider.outlives_process &&
-      target.confirmations->add(target, ObjectKind::file, hash64(info.version), fill) !=
-          Confirmations::Added::no_space) {
+  const bool is_on_disk = provider.by_hash && provider.outlives_process;
+  // Do not store the entry again after a listing either, because its fill time must still say when the file could last
+  // be read (Confirmations::needs_access_check()).
+  Confirmations& confirmations = *target.confirmations;
+  const bool keeps_fill_time = source == ObjectKind::listing && confirmations.checks_access();
+  if ((is_on_disk || keeps_fill_time) &&
+      confirmations.add(target, ObjectKind::file, version_hash, fill) != Confirmations::Added::no_space) {
+    if (source == ObjectKind::file) confirmations.add_access(target, fill);
     return true;
   }
   store(target, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,

@@ -63,13 +63,11 @@ class FillCoordinator {
   Result<FileContent> read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 const ReadRange& range = {});
   Result<SharedListing> read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target);
-  // Like read_dir(), for a caller that wants to find the path `descendant` in the listing. It joins another caller's
-  // backend read only if that read is recent enough to prove the absence of `descendant`
-  // (MountCacheState::max_flight_age_ns()).
+  // Like read_dir(), for a caller that wants to find a path below `target` in the listing.
   // Errors: those of read_dir(); not_supported if the listing is aliased or has an entry that is not
   // FileInfo::is_cacheable(); too_large if it has more than `max_entries` entries.
   Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
-                                      PathView descendant, size_t max_entries);
+                                      size_t max_entries);
   // Returns the invalidated listing of `target` if it can be shown to be still correct (listing_recheck.h). The caller
   // then need not call read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
@@ -88,9 +86,10 @@ class FillCoordinator {
                                            const std::function<Result<FileContent>()>& read_backend);
   // Completes the revalidation of the cached file `entry`. The caller's backend read began at `fill`, and found the
   // version with `version_hash` (0 = it found no version). Returns true if this confirms the entry. If `fill` has a
-  // stamp, later lookups then use that stamp and the time of `fill` for the entry.
+  // stamp, later lookups then use that stamp and the time of `fill` for the entry. `source` says whether the backend
+  // read was of the file itself or of its parent's listing.
   bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
-             uint64_t version_hash, ReadStart fill);
+             uint64_t version_hash, ReadStart fill, ObjectKind source);
 
   const CacheTiers& tiers() const { return tiers_; }
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
@@ -121,7 +120,7 @@ class FillCoordinator {
   // listing, and is 0 for the whole object.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountCacheState& mount, const CachePath& target, ObjectKind kind,
-                        InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
+                        InflightTable<T>& flights, uint64_t range_hash = 0);
   // Waits for a permit to read the backend without single-flight. There are `max_direct_reads` permits, and the result
   // holds one. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);

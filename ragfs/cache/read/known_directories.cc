@@ -123,7 +123,7 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
   // The write normally proves that the parent is a directory, because the backend checks that first. But if the table
   // already has a usable entry for the parent, that entry may have let the backend skip the check. The write is then no
   // new evidence, so keep the entry and do not reset its age.
-  if (expectation_of(parent) <= mount_.worst_validity_for_writes()) return;
+  if (is_servable(expectation_of(parent))) return;
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();

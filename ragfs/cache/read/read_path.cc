@@ -67,7 +67,10 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
   }
 
   Found found = find_for_read(ctx, target, range);
-  if (found.timeout) return std::unexpected(*std::move(found.timeout));
+  if (found.error) {
+    count_miss(path, /*triggers_prefetch=*/false);
+    return std::unexpected(*std::move(found.error));
+  }
   if (found.entry && found.entry->has_content()) return serve(path, std::move(found), range);
   if (found.entry) return read_blocks(ctx, target, found, range);
   if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited)) {
@@ -213,13 +216,19 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
 
   bool is_current = false;
   if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
-    is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start);
+    is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start, ObjectKind::listing);
+    if (is_current && target.confirmations->needs_access_check(target, entry.envelope.info)) {
+      mount_.check_later(target.path, ObjectKind::file);
+    }
   } else {
     const Result<Revalidation> checked = replies_.revalidate(ctx, target, entry);
     is_current = checked == Revalidation::renewed;
     found.waited = true;
     found.is_confirmed = is_current;
-    if (!checked && checked.error().code == ErrorCode::timeout) found.timeout = checked.error();
+    if (!checked && checked.error().code == ErrorCode::timeout) found.error = checked.error();
+    if (checked == Revalidation::removed && mount_.backend().traits().has_prefix_directories()) {
+      found.error = fail_at(ErrorCode::not_found, target.path).error();
+    }
   }
   if (is_current) found.entry = std::move(entry);
   return found;
@@ -242,7 +251,6 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   // If the listing revalidates the file, the file's entry gets the listing's stamp. Do not use the listing if the log
   // has a change or a mark for the file after that stamp, because the entry would still not be valid.
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return std::nullopt;
-  mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
 }
 
@@ -378,7 +386,8 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
   if (!may_answer_stat(ctx, target.path)) return {};
   const Found file = find(ctx, target, ObjectKind::file);
-  if (file.timeout) return {std::nullopt, file.waited, file.timeout};
+  if (file.error && file.error->code == ErrorCode::timeout) return {std::nullopt, file.waited, file.error};
+  if (file.error) return {CachedStat(std::in_place, std::unexpected(*file.error)), file.waited};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
   return {ancestors_.find(ctx, target), file.waited};
 }
@@ -440,7 +449,7 @@ bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   // the directory to `directories_`.
   const CachedStat listed = ancestors_.find(ctx, target);
   if (listed && *listed && (*listed)->is_dir()) {
-    if (!mount_.ages().is_meant_exclusive() || directories_.validity_of(path) == Validity::valid) return true;
+    if (!mount_.ages().is_exclusive() || directories_.validity_of(path) == Validity::valid) return true;
   } else {
     const std::optional<CacheHit> listing = reader_.lookup(target, ObjectKind::listing, ctx.deadline).hit;
     if (!listing) return false;

@@ -27,12 +27,12 @@ class ReadPath {
   // Found and FoundStat are the results of blocking lookups.
   // - `waited` is true if the lookup waited for the backend, to check a version or to read the epoch record. The call
   //   then counts as a miss, even if an entry answers it.
-  // - `timeout` is set if the version check has timed out. The caller must fail with this error, because loading the
-  //   file instead would wait for the unresponsive backend a second time.
+  // - `error` is set if the version check has timed out, or has found that an object store no longer has the file. The
+  //   caller must fail with this error, because loading the file would only wait for the same result again.
   struct Found {
     std::optional<CacheHit> entry;  // if set, the entry may be served
     bool waited = false;
-    std::optional<Error> timeout = {};
+    std::optional<Error> error = {};
     bool is_confirmed = false;  // the backend has confirmed the entry's version during this call
   };
   struct FoundStat {

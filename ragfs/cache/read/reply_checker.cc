@@ -118,7 +118,7 @@ FlaggedResult<std::string> ReplyChecker::version(const Context& ctx, const Cache
 
 ReplyChecker::PendingRead ReplyChecker::begin_read(const Context& ctx, const CachePath& target) const {
   const Stamp start = begin(ctx, target).stamp;
-  if (start.epoch == 0 || !mount_.ages().is_meant_exclusive()) return {start, std::nullopt};
+  if (start.epoch == 0 || !mount_.ages().is_exclusive()) return {start, std::nullopt};
   return {start, peek(ctx, target, ObjectKind::file, reach_of(ctx))};
 }
 
@@ -139,18 +139,22 @@ Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePat
   const ReadStart start = core_.fills().begin_fill(target, ctx.deadline);
   const FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
   const Reply reply = reply_of(start.stamp, version);
-  if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return Revalidation::renewed;
+  if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start, ObjectKind::file)) {
+    return Revalidation::renewed;
+  }
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
+  const bool is_removed = !version && version.error().code == ErrorCode::not_found;
+  const Revalidation outcome = is_removed ? Revalidation::removed : Revalidation::rejected;
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) {
     const bool has_other_version = reply.version_hash != 0 && reply.version_hash != hash64(entry.envelope.info.version);
     if (has_other_version || reply.finding == Finding::absent) outside_.defer(target, entry);
-    return Revalidation::rejected;
+    return outcome;
   }
   Objects stale;
   compare_file(ctx, target, reply, entry, stale);
   compare_ancestors(ctx, target, reply, stale);
   mark(target, stale);
-  return Revalidation::rejected;
+  return outcome;
 }
 
 Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {
@@ -313,7 +317,6 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
 
 void ReplyChecker::announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry,
                                                 Stamp start) {
-  if (entry.validity == Validity::unconfirmed) return outside_.prolong_suspension(target, entry, ctx.deadline);
   const std::vector<Path> changed = outside_.unexplained(target, entry, start, {Path(target.path)}, ctx.deadline);
   if (!changed.empty()) outside_.announce(entry, changed, ctx.deadline);
 }

@@ -23,6 +23,7 @@ namespace ragfs {
 enum class Revalidation : uint8_t {
   renewed,   // the entry is current, and may be served
   rejected,  // the file has changed, or its version cannot prove that it is unchanged
+  removed,   // the backend has reported not_found
 };
 
 class ReplyChecker {

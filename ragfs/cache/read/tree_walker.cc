@@ -389,7 +389,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   std::optional<Bytes> payload = reads_.try_payload(target);
   ReadPath::Found found;
   if (!payload) found = reads_.find_file(ctx, target);
-  if (found.timeout) return std::unexpected(*std::move(found.timeout));
+  if (found.error) return std::unexpected(*std::move(found.error));
   if (found.entry) payload = std::move(*found.entry).payload();
   if (payload) {
     reads_.count_served_file(path, *payload, stat.waited || found.waited, /*triggers_prefetch=*/false);

@@ -10,8 +10,6 @@ namespace {
 
 constexpr int64_t kCheckTimeoutMs = 30'000;
 constexpr int64_t kPauseAfterErrorMs = 1'000;
-constexpr int64_t kMinAccessPeriodMs = 100;
-constexpr size_t kAccessChecksPerPeriod = 8;
 constexpr int64_t kCheckTimeoutPerPageMs = 1'000;
 constexpr int64_t kMaxBudgetPeriodMs = 60'000;
 // A queue of checks can save up its unused budget of requests for at most this many periods (`budget_period_ms_`).
@@ -32,29 +30,19 @@ BackgroundChecker::BackgroundChecker(MountCacheState& mount, CacheCore& core, Kn
       core_(core),
       directories_(directories),
       replies_(replies),
-      checks_access_(config.checks_access),
-      access_period_ms_(std::max(config.revalidate_ms / 2, kMinAccessPeriodMs)),
       budget_period_ms_(std::min(config.revalidate_ms, kMaxBudgetPeriodMs)),
       files_{.max_running = max_running_file_checks(mount.backend().traits()), .requests_per_period = 240} {}
 
 // --- Queues ---
 
-void BackgroundChecker::add_old_entry(PathView path, ObjectKind kind) {
+void BackgroundChecker::add(PathView path, ObjectKind kind) {
   const MutexLock lock(mutex_);
-  if (kind == ObjectKind::file) return add(files_, path);
-  if (kind == ObjectKind::subtree) return add(known_directories_, path);
-  if (!is_postponed(path)) add(listings_, path);
+  if (kind == ObjectKind::file) return enqueue(files_, path);
+  if (kind == ObjectKind::subtree) return enqueue(known_directories_, path);
+  if (!is_postponed(path)) enqueue(listings_, path);
 }
 
-void BackgroundChecker::add_access_check(PathView path) {
-  if (!checks_access_) return;
-  const MutexLock lock(mutex_);
-  if (access_.paths.empty()) access_.paused_until = Deadline::in_ms(access_period_ms_);
-  add(access_, path);
-}
-
-template <typename Queue>
-void BackgroundChecker::add(Queue& queue, PathView path) {
+void BackgroundChecker::enqueue(CheckQueue& queue, PathView path) {
   if (!queue.running.empty() && queue.running.contains(Path(path))) return;
   const bool has_thread = timer_.has_thread() || workers_.threads() > 0;
   const bool is_scheduled = !queue.paths.empty() && has_thread;
@@ -62,8 +50,7 @@ void BackgroundChecker::add(Queue& queue, PathView path) {
   if (!is_scheduled) schedule();
 }
 
-template <typename Queue>
-std::optional<Path> BackgroundChecker::take(Queue& queue) {
+std::optional<Path> BackgroundChecker::take(CheckQueue& queue) {
   const MutexLock lock(mutex_);
   if (timer_.stopping() || !queue.ready_at().expired()) return std::nullopt;
   std::optional<Path> path = queue.paths.take();
@@ -73,8 +60,7 @@ std::optional<Path> BackgroundChecker::take(Queue& queue) {
   return path;
 }
 
-template <typename Queue>
-void BackgroundChecker::pause(Queue& queue, Deadline until) {
+void BackgroundChecker::pause(CheckQueue& queue, Deadline until) {
   const MutexLock lock(mutex_);
   if (until.at_monotonic_ns() > queue.paused_until.at_monotonic_ns()) queue.paused_until = until;
 }
@@ -82,8 +68,8 @@ void BackgroundChecker::pause(Queue& queue, Deadline until) {
 // A failure to start a thread is ignored here, because a later add() calls this function again.
 void BackgroundChecker::schedule() try {
   if (timer_.stopping()) return;
-  Deadline next = access_.ready_at();
-  for (const OldEntries* queue : {&files_, &listings_, &known_directories_}) {
+  Deadline next = Deadline::never();
+  for (const CheckQueue* queue : {&files_, &listings_, &known_directories_}) {
     next = Deadline::earlier(next, queue->ready_at());
   }
   (void)(next.expired() ? workers_.wake() : timer_.wake_at(next));
@@ -101,13 +87,11 @@ void BackgroundChecker::run_checks() {
   run_check(files_, &BackgroundChecker::check_file);
   run_check(listings_, &BackgroundChecker::check_listing);
   run_check(known_directories_, &BackgroundChecker::check_directory);
-  run_check(access_, &BackgroundChecker::check_access);
   const MutexLock lock(mutex_);
   schedule();
 }
 
-template <typename Queue>
-void BackgroundChecker::run_check(Queue& queue, void (BackgroundChecker::*check)(PathView)) {
+void BackgroundChecker::run_check(CheckQueue& queue, void (BackgroundChecker::*check)(PathView)) {
   std::optional<Path> path;
   try {
     path = take(queue);
@@ -123,7 +107,7 @@ void BackgroundChecker::run_check(Queue& queue, void (BackgroundChecker::*check)
 
 // --- Budgets ---
 
-void BackgroundChecker::charge(OldEntries& queue, int64_t requests) {
+void BackgroundChecker::charge(CheckQueue& queue, int64_t requests) {
   if (!mount_.backend().traits().costs.lists_subtrees) return;
   const int64_t period_ns = budget_period_ms_ * kNsPerMs;
   const MutexLock lock(mutex_);
@@ -232,21 +216,6 @@ void BackgroundChecker::check_directory(PathView path) {
   charge(known_directories_, 1);
   if (!info && !is_absence(info.error().code)) return pause(known_directories_, Deadline::in_ms(kPauseAfterErrorMs));
   mount_.counters().add(CacheCounter::background_check);
-}
-
-void BackgroundChecker::check_access(PathView path) {
-  // If the credentials may list the file but not read it, the backend can return an empty version instead of an error.
-  const Result<std::string> version = replies_.version(check_context(), mount_.cache_path(path));
-  const bool is_denied = version ? version->empty() : version.error().code == ErrorCode::permission_denied;
-  mount_.counters().add(CacheCounter::background_check);
-
-  if (access_checks_left_ == 0) access_checks_left_ = kAccessChecksPerPeriod;
-  // After the backend has denied access to one file, check all queued files without a pause, because a change of
-  // permissions rarely affects only one file.
-  if (is_denied) access_checks_left_ = kMaxQueuedPaths;
-  const MutexLock lock(mutex_);
-  access_checks_left_ = access_.paths.empty() ? 0 : access_checks_left_ - 1;
-  if (access_checks_left_ == 0) access_.paused_until = Deadline::in_ms(access_period_ms_);
 }
 
 }  // namespace ragfs

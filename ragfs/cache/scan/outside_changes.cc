@@ -51,7 +51,7 @@ void OutsideChanges::require_revalidation_of_contents(PathView path) {
 
 std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const CacheHit& entry, Stamp start,
                                               std::vector<Path> changed, Deadline deadline) const {
-  if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return {};
+  if (!mount_.ages().is_exclusive() || entry.validity == Validity::unconfirmed) return {};
   std::erase_if(changed, [&](const Path& path) { return is_own_file(path); });
   if (changed.empty()) return {};
   // Read the log now, even if a lease allows this process to rely on its view. Otherwise the view could lack a mutation
@@ -94,58 +94,15 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   Coordinator& log = *mount_.identity()->coordinator;
   log.report_outside_change(plan.log_objects(), deadline);
   if (log.may_have_missed_write(mount_.ages().clock().age_ns(entry.envelope.info.filled_at_ns))) return;
-  if (ScanListener* const scanner = mount_.cache_path(PathView()).scanner) {
-    scanner->report(changed.front(), ObjectKind::subtree, ScanListener::Event::outside_change);
-  } else {
-    // Without a scanner, this process cannot test whether the other program keeps writing, and would notice a further
-    // change only after serving outdated content. Therefore stop treating the mount as exclusive at once.
-    suspend();
-  }
   if (warn_) warn_(changed.front());
   mount_.counters().add(CacheCounter::outside_change);
 }
 
-void OutsideChanges::prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline) {
-  if (!mount_.ages().is_suspended() || is_own_file(target.path)) return;
-  Coordinator& log = *mount_.identity()->coordinator;
-  if (!log.learn_all_intents(Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs)))) return;
-  const Stamp stamp = stamp_of(entry.envelope.info);
-  for (const ObjectId object : covering_objects(target)) {
-    if (!log.view().shows_no_change(object, stamp)) return;
-  }
-  if (target.check_entry(ObjectKind::file, stamp) != Validity::open_intent) suspend();
-}
-
 void OutsideChanges::defer(const CachePath& target, const CacheHit& entry) const {
   const EnvelopeInfo& info = entry.envelope.info;
-  if (!mount_.ages().is_meant_exclusive() || is_own_file(target.path)) return;
+  if (!mount_.ages().is_exclusive() || is_own_file(target.path)) return;
   if (mount_.ages().may_have_late_write(target.path, info.filled_at_ns)) return;
   mount_.identity()->coordinator->defer_outside_change(covering_objects(target), stamp_of(info));
-}
-
-void OutsideChanges::compare_page(const ReadStart& tree_scan, const KeyPage& page) const {
-  std::vector<Path> written;
-  for (const ListedKey& listed : page.keys) {
-    if (listed.info.kind != FileKind::file || !listed.info.is_cacheable()) continue;
-    const Result<Path> path = Path::join(listed.directory, listed.info.name);
-    if (!path) continue;
-    const CachePath file = mount_.cache_path(*path);
-    if (file.confirmations->find(file, ObjectKind::file, listed.info.version_hash) || is_own_file(*path)) continue;
-    written.push_back(*path);
-  }
-  if (written.empty()) return;
-
-  Coordinator& log = *mount_.identity()->coordinator;
-  if (!log.learn_all_intents(Deadline::in_ms(kLeaseMs))) return suspend();
-  erase_mutated(written, tree_scan.stamp);
-  std::erase_if(written, [&](const Path& path) { return mount_.ages().may_have_late_write(path, tree_scan.time_ns); });
-  if (written.empty()) return;
-
-  suspend();
-  if (log.may_have_missed_write(mount_.ages().clock().age_ns(tree_scan.time_ns))) return;
-  MutationPlan plan(*mount_.identity(), mount_.backend().traits());
-  plan.affect_subtree(written.front());
-  log.report_outside_change(plan.log_objects(), Deadline::in_ms(kLeaseMs));
 }
 
 bool OutsideChanges::is_own_write(PathView path) const {

@@ -4,9 +4,7 @@
 // they were cached before the mark. A file whose version is unchanged is then served without being read again.
 //
 // An exclusive mount expects no outside changes. If one is proven there, all nodes (the processes that use the backend)
-// revalidate all their existing entries. If such changes continue, or a node cannot check that they have stopped, the
-// node is *suspended*: for an hour, it treats the mount as not exclusive. See docs/internals/consistency.md,
-// "Recognizing an outside change".
+// revalidate all their existing entries. See docs/internals/consistency.md, "Recognizing an outside change".
 // All paths are relative to the mount.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -18,7 +16,6 @@
 
 #include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/mount_cache_state.h"
-#include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
 
@@ -42,7 +39,7 @@ class OutsideChanges {
   // began at the stamp `start` contradicts `entry`, the cached entry of `target`. `changed` has the paths that differ:
   // the file itself, or children of the listing.
   // Polls the log, and returns the paths whose difference no RAGFS mutation can have caused. Returns no paths unless
-  // the mount is meant to be exclusive.
+  // the mount is exclusive.
   std::vector<Path> unexplained(const CachePath& target, const CacheHit& entry, Stamp start, std::vector<Path> changed,
                                 Deadline deadline) const;
   // Removes from `paths` every path that a RAGFS mutation may have created, changed or removed after `since`. Uses this
@@ -52,25 +49,12 @@ class OutsideChanges {
   bool is_own_file(PathView path) const;
   // Reports outside changes of the subtrees at `changed`, which must not be empty, to all processes that use the
   // backend. They raise their floors, and so revalidate their existing entries.
-  // The method then logs a warning, and asks the mount's Scanner to find out whether the other program keeps writing.
-  // Without a Scanner, it calls suspend() at once. It skips these steps if this process may have missed a RAGFS write
-  // since `entry` was filled, because that write, and not another program, may have caused the difference.
+  // The method then logs a warning, unless this process may have missed a RAGFS write since `entry` was filled. That
+  // write, and not another program, may then have caused the difference.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
-  // Extends a running suspend() to an hour from now, because the other program still seems to be writing. Call it if
-  // the backend's file differs from an `entry` that is Validity::unconfirmed, for example because it is below the
-  // floor. Does nothing if the mount is not suspended, or if a RAGFS mutation may explain the difference. The change is
-  // not reported to other processes, because an earlier report, which raised the floor, may have covered it.
-  void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
   // Call it for a file that differs from its `entry` while the log cannot be polled. The difference is remembered. When
   // the log answers again, the difference is reported as an outside change unless a mutation explains it.
   void defer(const CachePath& target, const CacheHit& entry) const;
-  // Looks in `page`, a part of a new listing of the bucket, for files that another program has written since the scan
-  // that began at `tree_scan`. That scan must have listed every key. If there is such a file, this process stops
-  // treating the mount as exclusive (suspend()), and reports the change to all processes. If the log cannot show
-  // whether RAGFS has written the file, the method only calls suspend().
-  void compare_page(const ReadStart& tree_scan, const KeyPage& page) const;
-  // Makes all mounts of this backend in this process work as non-exclusive mounts for the next hour.
-  void suspend() const { mount_.identity()->coordinator->outside_changes().prolong(); }
 
  private:
   // True if the file has the version that this process wrote last.

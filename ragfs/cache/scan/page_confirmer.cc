@@ -60,8 +60,7 @@ PageConfirmer::Outcome PageConfirmer::add_listing(PathView directory, std::span<
 
 void PageConfirmer::confirm_file(PathView directory, const FileInfo& file, const ReadStart& start) {
   if (const Result<Path> path = Path::join(directory, file.name); path && file.is_cacheable()) {
-    const bool was_used = confirm(*path, ObjectKind::file, file.version_hash, start);
-    if (was_used) mount_.report_served_by_listing(*path);
+    confirm(*path, ObjectKind::file, file.version_hash, start);
   }
 }
 

@@ -45,13 +45,8 @@ std::optional<std::string> shortest_key_between(std::string_view after, std::str
 }  // namespace
 
 ParallelListing::ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
-                                 std::function<size_t()> allowed_workers, PageVisitor visitor)
-    : ctx_(ctx),
-      mount_(mount),
-      lister_(lister),
-      start_(start),
-      allowed_workers_(std::move(allowed_workers)),
-      visitor_(std::move(visitor)) {
+                                 std::function<size_t()> allowed_workers)
+    : ctx_(ctx), mount_(mount), lister_(lister), start_(start), allowed_workers_(std::move(allowed_workers)) {
   ranges_.push_back({"", std::string(ScanPlan::kAboveAllKeys), PageConfirmer(mount, PageConfirmer::Mode::bulk)});
 }
 
@@ -136,9 +131,7 @@ Result<void> ParallelListing::list_page(RangeRef range) {
   mount_.counters().add(CacheCounter::scan_requests);
   const Result<KeyPage> page = lister_.list_keys(ctx_, range->after);
   RAGFS_PAUSE_POINT("scan.after_backend_list");
-  if (page && visitor_) {
-    visitor_(*page);
-  } else if (page && range->confirmer.add_page(range->after, *page, start_).is_full) {
+  if (page && range->confirmer.add_page(range->after, *page, start_).is_full) {
     return fail(ErrorCode::too_large, "too many keys");
   }
 

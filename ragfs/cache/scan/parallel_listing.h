@@ -24,14 +24,10 @@ class ParallelListing {
   static constexpr size_t kMaxWorkers = 8;
   static constexpr size_t kMaxRequests = 5'000;
 
-  using PageVisitor = std::function<void(const KeyPage&)>;
-
   // The references must outlive this object. `start` must be the value that was passed to Confirmations::reset_bulk().
   // `allowed_workers` returns how many workers may send requests at present; it is called from any thread.
-  // Normally, the listed versions are recorded in the mount's Confirmations. If `visitor` is set, the pages are passed
-  // to `visitor` instead, from several threads at once.
   ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
-                  std::function<size_t()> allowed_workers, PageVisitor visitor = {});
+                  std::function<size_t()> allowed_workers);
 
   // Lists all keys of the mount with at most `max_requests` requests, which must not exceed kMaxRequests.
   // Errors: too_large if there are too many keys for those requests, or for the table that records their versions;
@@ -71,7 +67,6 @@ class ParallelListing {
   KeyLister& lister_;
   const ReadStart start_;
   const std::function<size_t()> allowed_workers_;
-  const PageVisitor visitor_;
 
   mutable Mutex mutex_;
   CondVar changed_;

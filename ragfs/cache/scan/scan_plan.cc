@@ -8,8 +8,9 @@ namespace {
 
 constexpr double kUsesKeptPerScan = 0.75;
 constexpr double kMinRecentUses = 0.1;  // after a single read, a range of keys counts as recently used for eight scans
-constexpr int64_t kKeepCachedNs = 24 * 3600 * kNsPerSec;
-constexpr int64_t kKeepExploredNs = 15 * 60 * kNsPerSec;
+constexpr int64_t kKeepCachedNs = ScanPlan::kInUseMs * kNsPerMs;
+// A range that was listed only because a key near it was read stays for the few scans that show whether it is read too.
+constexpr int64_t kKeepExploredNs = 2 * 60 * kNsPerSec;
 
 void add_uses(ScanPlan::Usage& usage, double uses, int64_t now_ns) {
   usage.uses += uses;
@@ -81,7 +82,7 @@ void ScanPlan::add_listing(const Path& directory, double uses, int64_t now_ns) {
 
 void ScanPlan::begin_scan(int64_t now_ns) {
   ++scan_;
-  // Drop the ranges and listings that have not been read for a long time. Measure that time only up to the start of the
+  // Drop the ranges and listings that have not been read for some time. Measure that time only up to the start of the
   // previous scan (`began_ns_`). The plan learns of cache hits when a scan lists their entries, so it may not know of
   // later hits yet.
   age_plan_items(ranges_, began_ns_);

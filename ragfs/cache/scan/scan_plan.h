@@ -24,6 +24,8 @@ std::string key_before(std::string key);
 class ScanPlan {
  public:
   static constexpr size_t kMaxItems = 32'768;
+  // A range or listing leaves the plan this long after one of its entries was last read or stored.
+  static constexpr int64_t kInUseMs = 15 * 60'000;
   static constexpr std::string_view kAboveAllKeys = "\xff";
 
   struct Usage {
@@ -50,8 +52,8 @@ class ScanPlan {
   void add_key(const std::string& key, bool is_directory, double uses, int64_t now_ns);
   void add_listing(const Path& directory, double uses, int64_t now_ns);
 
-  // Starts a new scan, which has to list all planned ranges and listings again. Drops those that have not been read for
-  // a long time.
+  // Starts a new scan, which has to list all planned ranges and listings again. First drops those that are no longer
+  // in use.
   void begin_scan(int64_t now_ns);
   // Records that the current scan has listed `page`, whose keys start above `after`, and merges the planned ranges of
   // keys within it into one range. `uses` is the number of the page's files and directories for which a reader has used

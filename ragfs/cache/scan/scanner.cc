@@ -22,9 +22,6 @@ constexpr size_t kMaxScanRequests = 2'000;
 constexpr int64_t kTreeScanTimeoutNs = 60 * kNsPerMinute;
 constexpr int64_t kTreeScanPauseNs = 10 * kNsPerSec;
 constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
-// After an outside change, the tree is listed twice, to find out whether the other program is still writing. The pause
-// between the two listings is just over a minute, so that a program that runs once a minute writes during the pause.
-constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;
 // A scan of the whole tree may send at most this many listing requests per cached entry, so that a node with few
 // entries does not list a large tree. The limit only excludes extreme cases. A scan within it can still cost more than
 // the version checks that it saves, which are at most one per entry.
@@ -67,9 +64,7 @@ Scanner::~Scanner() {
 
 void Scanner::report(PathView path, ObjectKind kind, Event event) {
   const bool has_waited = event == Event::needs_revalidation;
-  const bool is_urgent = has_waited || event == Event::outside_change;
-  if (event == Event::outside_change) needs_follow_up_ = true;
-  if (!is_urgent && mount_.ages().is_exclusive()) return;
+  if (!has_waited && mount_.ages().is_exclusive()) return;
   if (has_waited) check_ends_ns_[checks_++ % check_ends_ns_.size()] = clock_.now_ns() + kTypicalVersionCheckNs;
 
   const MutexLock lock(mutex_);
@@ -79,7 +74,7 @@ void Scanner::report(PathView path, ObjectKind kind, Event event) {
     // If the thread cannot be started, the next report() tries again.
     (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));
   }
-  if (is_urgent || reports_.size() >= kMaxReports / 4) (void)task_.wake();
+  if (has_waited || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
@@ -126,8 +121,6 @@ void Scanner::step(const std::vector<Report>& reports) {
     tree_scan_ = {};
     root.confirmations->reset_bulk({});  // frees the expired versions from the last scan of the tree
   }
-  if (!is_exclusive) needs_follow_up_ = false;
-  if (needs_follow_up_) return follow_up_outside_change();
   wants_tree_scan_ = is_exclusive && (wants_tree_scan_ || !unconfirmed.empty()) && !is_tree_confirmed();
   const bool is_time = now_ns >= next_scan_ns_;
   const bool has_work = is_exclusive ? wants_tree_scan_ && is_time && budget_.has_reserve()
@@ -209,7 +202,6 @@ int64_t Scanner::back_off(const Error& error, int64_t max_pause_ns) {
 void Scanner::scan_tree(const ReadStart& start) {
   constexpr size_t kMaxRequests = ParallelListing::kMaxRequests;
   wants_tree_scan_ = false;
-  tree_covered_at_ns_.reset();
   next_scan_ns_ = start.time_ns + kTreeScanPauseNs;
   const size_t entries = fills_.tiers().entry_count().value_or(kMaxRequests);
   const size_t allowed = std::min(entries * kMaxTreeRequestsPerEntry, kMaxRequests);
@@ -232,7 +224,6 @@ void Scanner::scan_tree(const ReadStart& start) {
   }
   failures_ = 0;
   tree_scan_ = start;
-  if (!error) tree_covered_at_ns_ = clock_.now_ns();
   // Record how many requests the next scan of the tree must be allowed in order to start. If the tree was too large for
   // this scan, require 1.5 times as many requests, because a scan with fewer would not get much further.
   tree_requests_ = error ? std::min(scan.requests() * 3 / 2, kMaxRequests) : scan.requests();
@@ -241,35 +232,6 @@ void Scanner::scan_tree(const ReadStart& start) {
   set_warning(
       "the tree is too large to confirm all entries after a start, so some wait for one version check; mount a "
       "longer prefix if that matters");
-}
-
-void Scanner::follow_up_outside_change() {
-  const CachePath root = mount_.cache_path(PathView());
-  const ReadStart start = fills_.begin_fill(root, Deadline::in_ns(kScannerTickNs));
-  if (start.stamp.epoch == 0 || task_.stopping()) return;
-
-  if (!is_tree_confirmed() && budget_.has_reserve() && failures_ == 0) {
-    if (start.time_ns < next_scan_ns_) return;
-    scan_tree(start);
-    // If the floor has risen again during the scan, its results cannot revalidate any entry. A later step() then
-    // repeats the scan.
-    if (root.check_subtrees(start.stamp) == Validity::unconfirmed) return;
-  }
-  const bool can_compare = is_tree_confirmed() && tree_covered_at_ns_.has_value();
-  if (can_compare && clock_.now_ns() < *tree_covered_at_ns_ + kFollowUpPauseNs) return;
-
-  needs_follow_up_ = false;
-  if (!can_compare) return outside_.suspend();
-  compare_with_tree_scan();
-}
-
-void Scanner::compare_with_tree_scan() {
-  const Context ctx = scan_context(kTreeScanTimeoutNs);
-  const auto compare = [this](const KeyPage& page) { outside_.compare_page(tree_scan_, page); };
-  ParallelListing listing(ctx, mount_, *lister_, tree_scan_, [this] { return allowed_workers(); }, compare);
-  const Result<void> listed = listing.run(ParallelListing::kMaxRequests);
-  budget_.spend_reserve(listing.requests());
-  if (!listed) outside_.suspend();
 }
 
 size_t Scanner::allowed_workers() const {
@@ -311,9 +273,9 @@ void Scanner::scan_plan() {
   if (missed > 0) {
     const bool budget_helps = !ctx.deadline.expired() && allowed < kMaxScanRequests;
     set_warning(fmt::format(
-        "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms{}",
-        budget_helps ? "cache.scan_requests_per_minute or " : "",
-        mount_.ages().is_meant_exclusive() ? "" : ", or set `exclusive: true` if only RAGFS writes this storage"));
+        "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms, "
+        "or set `exclusive: true` if only RAGFS writes this storage",
+        budget_helps ? "cache.scan_requests_per_minute or " : ""));
   } else {
     set_warning("");
   }

@@ -6,12 +6,10 @@
 // versions are unchanged. Which keys it lists, and how long the confirmations last (AgePolicy), depends on the mount:
 //
 // - In an exclusive mount, the thread lists the whole tree (a *tree scan*) after such a report. These confirmations
-//   last for a day, or until the floor rises. After this process has found an outside change, the thread lists the tree
-//   twice, a minute apart. The mount stays exclusive only if the two listings show that the other program has stopped
-//   writing.
-// - In other mounts, the thread periodically lists the cached ranges of keys (ScanPlan), before their entries need
-//   revalidation. It does so for as long as the mount is in use, and meanwhile keeps the epoch lease renewed. If a
-//   reader reports an entry outside the planned ranges, the thread also lists the keys around that entry.
+//   last for a day, or until the floor rises.
+// - In other mounts, the thread periodically lists the ranges of keys that were read in the last 15 minutes (ScanPlan),
+//   before their entries need revalidation. Meanwhile, it keeps the epoch lease renewed. If a reader reports an entry
+//   outside the planned ranges, the thread also lists the keys around that entry.
 //
 // Bounds: ScanBudget limits the requests. New reports are dropped while kMaxReports are queued.
 // Thread-safety: all methods may be called from any thread. Only the destructor waits for a scan.
@@ -29,7 +27,6 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/fill_coordinator.h"
-#include "ragfs/cache/scan/outside_changes.h"
 #include "ragfs/cache/scan/parallel_listing.h"
 #include "ragfs/cache/scan/scan.h"
 #include "ragfs/cache/scan/scan_budget.h"
@@ -40,7 +37,7 @@ namespace ragfs {
 class Scanner final : public ScanListener {
  public:
   // A mount counts as in use for this long after a read. Periodic scans run only while it is in use.
-  static constexpr int64_t kInUseMs = 15 * 60'000;
+  static constexpr int64_t kInUseMs = ScanPlan::kInUseMs;
 
   // Returns the maximum number of requests of one periodic scan, or 0 if the mount does not scan.
   static size_t max_requests(const MountCacheConfig& config);
@@ -78,13 +75,6 @@ class Scanner final : public ScanListener {
   // the floor rises, or when a commit covers the whole tree.
   bool is_tree_confirmed() const;
   void scan_tree(const ReadStart& start);
-  // After an outside change, finds out whether the other program is still writing. Over several calls, it scans the
-  // tree, waits for a minute, and then calls compare_with_tree_scan(). If the tree cannot be scanned completely, this
-  // process stops treating the mount as exclusive for an hour.
-  void follow_up_outside_change();
-  // Lists the whole tree again. If that fails, or shows that another program has written since the last scan of the
-  // tree, this process stops treating the mount as exclusive for an hour (OutsideChanges::suspend()).
-  void compare_with_tree_scan();
   size_t allowed_workers() const;
   void scan_plan();
   void explore(PathView path);
@@ -95,7 +85,6 @@ class Scanner final : public ScanListener {
   void set_warning(std::string warning);
 
   MountCacheState& mount_;
-  const OutsideChanges outside_{mount_, /*warn=*/{}};
   const CacheClock& clock_;
   const FillCoordinator& fills_;
   const std::shared_ptr<KeyLister> lister_;
@@ -108,8 +97,6 @@ class Scanner final : public ScanListener {
   // uses it to estimate how many readers are waiting for the backend.
   std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
   std::atomic<size_t> checks_{0};
-  // True if an outside change was found, and the scanner must still test whether the other program keeps writing.
-  std::atomic<bool> needs_follow_up_{false};
 
   // Only the scanner's thread uses the members from here to `mutex_`.
   ScanPlan plan_;
@@ -127,8 +114,6 @@ class Scanner final : public ScanListener {
   bool wants_tree_scan_ = false;
   // The stamp and time at which the last scan of the whole tree began. The stamp is empty if that scan has failed.
   ReadStart tree_scan_;
-  // The time at which the last scan of the whole tree ended. It is empty unless that scan has listed every key.
-  std::optional<int64_t> tree_covered_at_ns_;
   size_t tree_requests_ = 1;  // the requests that the next tree scan is expected to need
   // The stamp from just before the last periodic scan. Before the first one, it is the stamp from just before the first
   // explore(). If the floor rises above this stamp, the scans' results are useless, so the keys must be listed again.

@@ -20,30 +20,27 @@ std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader,
 WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
                        PathView path, const ListingUpdate::Findings& listed)
     : mount_(mount), path_(path), before_(listed.stamp.value_or(mount.cache_path(path).view().now())) {
-  const bool is_exclusive = mount.ages().is_exclusive();
-  if (is_exclusive) target_.state = CachedTarget::State::unknown;
+  if (!mount.trusts_log()) return;
+  target_.state = CachedTarget::State::unknown;
   if (ctx.bypass.cache) return;
 
   const bool is_absent = listed.absent_at_ns && mount.serves(path, ObjectKind::file) &&
                          mount.backend().traits().guarantees.listings_prove_absence &&
                          mount.trusts_absence(path, *listed.absent_at_ns);
   const std::optional<CacheHit> file = is_absent ? std::nullopt : peek_target(mount, reader, path);
-  if (is_exclusive && is_absent) target_.state = CachedTarget::State::absent;
-  if (is_exclusive && file && !file->envelope.info.version.empty()) {
+  if (is_absent) target_.state = CachedTarget::State::absent;
+  if (file && !file->envelope.info.version.empty()) {
     target_ = {CachedTarget::State::file, std::string(file->envelope.info.version)};
     is_version_recent_ = file->validity == Validity::valid;
   }
 
-  const bool answers_checks = mount.answers_write_checks();
-  const Validity max_age = mount.worst_validity_for_writes();
-  const bool uses_listing = answers_checks || !listed.old_listing;
-  const bool is_file = listed.kind != FileKind::directory &&
-                       ((uses_listing && listed.kind == FileKind::file) || (file && file->validity <= max_age));
-  hints_.is_absent = uses_listing && is_absent;
-  hints_.is_not_directory = answers_checks && (is_file || is_absent);
-  hints_.has_parent = is_file || (uses_listing && listed.has_parent) ||
-                      (!path.is_root() && directories.expectation_of(path.parent()) <= max_age);
-  if (answers_checks) old_listing_ = listed.old_listing;
+  const bool is_file =
+      listed.kind != FileKind::directory && (listed.kind == FileKind::file || (file && is_servable(file->validity)));
+  hints_.is_absent = is_absent;
+  hints_.is_not_directory = is_file || (is_absent && mount.writes_trust_absence());
+  hints_.has_parent =
+      is_file || listed.has_parent || (!path.is_root() && is_servable(directories.expectation_of(path.parent())));
+  old_listing_ = listed.old_listing;
 }
 
 // Drops each hint that another mutation may have made false since `before_`, because the backend would skip a check on
@@ -70,6 +67,7 @@ CreationHints WriteHints::hints() const {
 }
 
 CachedTarget WriteHints::target(const VersionCondition& condition) const {
+  if (!mount_.adds_write_conditions()) return {};
   if (target_.state != CachedTarget::State::file || !condition.is_set()) return target_;
   const CachePath target = mount_.cache_path(path_);
   const bool is_current = is_version_recent_ && target.check_subtrees(before_) == Validity::valid &&

@@ -2,12 +2,11 @@
 //
 // Before it stores a key, the backend checks that the path is not a directory and that no ancestor is a file. A hint
 // lets the backend skip such a check, but never makes the check fail. If a cached entry shows a conflict, no hint is
-// given, so only the backend refuses a mutation. The table shows which cached entries may supply which hints, for each
-// type of mount:
+// given, so only the backend refuses a mutation. Hints come only from entries that may be served to a reader, and only
+// while MountCacheState::trusts_log() is true.
 //
-//   mount       the path is no directory    the parent is a directory, the path is absent
-//   exclusive   any entry that is served    any entry that is served
-//   any other   never                       a recent entry
+// An absent path counts as "not a directory" only in OpenViking's storage and in exclusive mounts. Elsewhere, another
+// program may well have created that directory, and the new file would hide its contents.
 //
 // Thread-safety: belongs to one thread.
 #pragma once

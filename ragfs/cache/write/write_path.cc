@@ -197,7 +197,7 @@ class WritePath::Write {
       listings_.emplace(writes_.mount_, writes_.core_, changes.front().path, kind);
     }
     if (adds_entry) add_hints(changes.front().path, *listings_);
-    if (proves_existence && changes.size() > 1 && writes_.mount_.answers_write_checks()) add_batch_hints(changes);
+    if (proves_existence && changes.size() > 1 && writes_.mount_.trusts_log()) add_batch_hints(changes);
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);
   }
@@ -225,14 +225,14 @@ class WritePath::Write {
         served->forget(writes_.mount_.cache_path(change.path));
       }
     }
-    const bool defers = needs_late_request_wait(outcome) && writes_.mount_.ages().is_exclusive();
+    const bool defers = needs_late_request_wait(outcome) && writes_.mount_.trusts_log();
     mutation_.commit({.succeeded = outcome.succeeded,
                       .may_apply_late = outcome.may_apply_late,
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  // Waits until no late request, that is, one that got no reply, can still be applied by the backend. An exclusive
-  // mount normally leaves that wait to the unmount or the exit of the process. If the mount has already been removed,
+  // Waits until no late request, that is, one that got no reply, can still be applied by the backend. A mount with a
+  // log normally leaves that wait to the unmount or the exit of the process. If the mount has already been removed,
   // unmount() may have finished waiting, so this mutation waits itself.
   // If the two run concurrently, at least one of them waits: unmount() sets is_unmounted() before it reads
   // deferred_wait_end(), and the mutation's commit extends deferred_wait_end() before is_unmounted() is read here.
@@ -464,7 +464,7 @@ Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView 
   plan_copy(from, to, plan);
   Write write(*this, ctx, std::move(plan));
   return write.run(to, [&](const Context& locked) -> Result<WriteResult> {
-    if (!mount_.answers_write_checks() || !directories_.uses_known_paths()) return backend_.copy(locked, from, to);
+    if (!mount_.trusts_log() || !directories_.uses_known_paths()) return backend_.copy(locked, from, to);
     // Use a batch of one item, because the backend's copy() accepts no hints, the cached facts that let it skip its
     // checks of the path.
     CopyItem item(from, to);

@@ -46,7 +46,7 @@ std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& lo
   return [log, mount](PathView path) {
     constexpr std::string_view kReason =
         "another program has changed this exclusive mount, so reads may have been stale. All processes now check their "
-        "entries again. If that program is expected, set `exclusive: false`";
+        "entries again. If that program is expected, remove `exclusive: true`";
     log->write_rate_limited(LogLevel::warn, fmt::format("action=outside_change mount={} path={} reason=\"{}\"",
                                                         log_value(mount.text()), log_value(path.text()), kReason));
   };
@@ -91,6 +91,7 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.cached_encrypted_grep =
       mount.config.cached_grep.value_or(settings.is_long_running || services.local_root == nullptr);
   config.is_long_running = settings.is_long_running;
+  config.is_openviking_storage = mount.config.is_openviking_storage;
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
   config.guards_edits = mount.has_lock_sets && !traits.process_local;
