@@ -45,9 +45,11 @@ def path_at(number: int) -> str:
 class Process(Node):
     """A process with the Python module, whose requests to `storage` are those of the client `name`. Thread-safe."""
 
-    def __init__(self, storage: Bucket | DelayedDatabase, name: str, **settings):
+    def __init__(self, storage: Bucket | DelayedDatabase, name: str, exclusive: bool, **settings):
         self.name, self._lock = name, threading.Lock()
-        super().__init__(storage.mount(name), PYTHONPATH=f"{worker_env()['PYTHONPATH']}:{ROOT / 'bench'}", **settings)
+        plugin, parameters = storage.mount(name)
+        tree = plugin, parameters | ({"exclusive": True} if exclusive else {})
+        super().__init__(tree, PYTHONPATH=f"{worker_env()['PYTHONPATH']}:{ROOT / 'bench'}", **settings)
 
     def run(self, function: str, *arguments):
         with self._lock:
@@ -61,14 +63,14 @@ class Fleet:
     """The processes of one row, on storage of their own. `stack` stops them."""
 
     def __init__(self, stack: contextlib.ExitStack, options, storage: Bucket | DelayedDatabase):
-        self._stack, self._minute_s = stack, options.minute_s
+        self._stack, self._minute_s, self._exclusive = stack, options.minute_s, options.exclusive
         self.storage = stack.enter_context(storage)
         self.paths = [path_at(number) for number in random.sample(range(options.keys), options.files)]
         self.stale_reads = 0
         self.growth_mib = 0  # the most that a reader's memory has grown during measure()
 
     def start(self, name: str, **settings) -> Process:
-        return self._stack.enter_context(Process(self.storage, name, **settings))
+        return self._stack.enter_context(Process(self.storage, name, self._exclusive, **settings))
 
     def start_warm(self, name: str, **settings) -> Process:
         reader = self.start(name, **settings)
@@ -113,11 +115,25 @@ class Fleet:
             self.stale_reads += random.choice(readers).run("timed_read", path)[0] != data
 
 
-def steady(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+def waits_and_cost(stack: contextlib.ExitStack, options, reader_count: int) -> tuple[float, float, int]:
+    """Returns the share of reads that wait, the readers' dollars a month, and the number of stale reads."""
     fleet = Fleet(stack, options, Bucket(options.keys))
     writer = fleet.start("writer")
-    waited = fleet.measure([fleet.start_warm("reader")], writer, 2, 5)
-    return {"steady_waited": waited, "stale_reads": fleet.stale_reads}
+    readers = in_parallel(fleet.start_warm, [f"reader{number}" for number in range(reader_count)])
+    from_s = time.monotonic() + options.minute_s
+    waited = fleet.measure(readers, writer, 2, 5)
+    # The reads of the written files only look for stale results, and are not a part of the load.
+    requests = [
+        request
+        for request in fleet.storage.requests
+        if request.time_s >= from_s and request.client != writer.name and WRITTEN_NAME not in request.key
+    ]
+    return waited, dollars_per_month(requests, time.monotonic() - from_s), fleet.stale_reads
+
+
+def steady(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    waited, cost, stale_reads = waits_and_cost(stack, options, 1)
+    return {"steady_waited": waited, "steady_dollars": cost, "stale_reads": stale_reads}
 
 
 def postgres(stack: contextlib.ExitStack, work: Path, options) -> dict:
@@ -131,22 +147,8 @@ def postgres(stack: contextlib.ExitStack, work: Path, options) -> dict:
 
 
 def dollars(stack: contextlib.ExitStack, _work: Path, options) -> dict:
-    fleet = Fleet(stack, options, Bucket(options.keys))
-    writer = fleet.start("writer")
-    readers = in_parallel(fleet.start_warm, [f"reader{number}" for number in range(8)])
-    from_s = time.monotonic() + options.minute_s
-    waited = fleet.measure(readers, writer, 2, 5)
-    # The reads of the written files only look for stale results, and are not a part of the load.
-    requests = [
-        request
-        for request in fleet.storage.requests
-        if request.time_s >= from_s and request.client != writer.name and WRITTEN_NAME not in request.key
-    ]
-    return {
-        "dollars_8_processes": dollars_per_month(requests, time.monotonic() - from_s),
-        "waited_8_processes": waited,
-        "stale_reads": fleet.stale_reads,
-    }
+    waited, cost, stale_reads = waits_and_cost(stack, options, 8)
+    return {"dollars_8_processes": cost, "waited_8_processes": waited, "stale_reads": stale_reads}
 
 
 def restart(stack: contextlib.ExitStack, work: Path, options) -> dict:
@@ -215,12 +217,25 @@ def limited_tree(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     }
 
 
+def with_defaults(row):
+    """The same row without `exclusive: true`. Its name and its keys start with "default_"."""
+
+    def run(stack: contextlib.ExitStack, work: Path, options) -> dict:
+        result = row(stack, work, argparse.Namespace(**vars(options) | {"exclusive": False}))
+        return {key if key == "stale_reads" else f"default_{key}": value for key, value in result.items()}
+
+    run.__name__ = f"default_{row.__name__}"
+    return run
+
+
 # The rows of one stage mostly sleep, so they run at the same time.
 STAGES = [
     [limited_tree, steady, postgres, dollars],
     [restart, new_host, after_weekend, after_outside_write],
     [after_import],
+    [with_defaults(row) for row in (steady, postgres, dollars)],
     [real_server],
+    [with_defaults(real_server)],
 ]
 
 
@@ -236,15 +251,16 @@ def run_row(row, options) -> dict:
 def main() -> None:
     names = [row.__name__ for stage in STAGES for row in stage]
     parser = argparse.ArgumentParser(prog="bench/run fleet", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="omit the row real_server")
+    parser.add_argument("--quick", action="store_true", help="omit the rows with the real server")
     parser.add_argument("--rows", nargs="+", choices=names, default=names)
     parser.add_argument("--keys", type=int, default=2_000_000, help="the number of objects in the bucket")
     parser.add_argument("--files", type=int, default=2000, help="how many of them are read")
     parser.add_argument("--imported", type=int, default=100_000, help="the number of files that after_import writes")
     parser.add_argument("--minute-s", type=float, default=60, help="shortens the phases, but not the timers of RAGFS")
+    parser.set_defaults(exclusive=True)
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    selected = set(options.rows) - ({"real_server"} if options.quick else set())
+    selected = set(options.rows) - ({"real_server", "default_real_server"} if options.quick else set())
     results = []
     for stage in STAGES:
         if rows := [row for row in stage if row.__name__ in selected]:
@@ -254,10 +270,10 @@ def main() -> None:
         for row in results
         for key in row
     }
-    print(f"\n{'':26}{'ragfs':>9}")
+    print(f"\n{'':30}{'ragfs':>9}")
     for row in FLEET_ROWS:
         if row.key in summary:
-            print(f"{row.key:26}{summary[row.key]:>9}")
+            print(f"{row.key:30}{summary[row.key]:>9}")
     print(json.dumps({"bench": "fleet", "keys": options.keys, "files": options.files, **summary}))
 
 

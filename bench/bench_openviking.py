@@ -9,6 +9,7 @@ import signal
 import statistics
 import tempfile
 import time
+from collections import Counter
 from pathlib import Path
 
 from delayed_s3 import LATENCY_MS
@@ -28,6 +29,8 @@ RATIOS = {
 }
 TARGETS = {
     "s3_warm_requests": "0",
+    "s3_warm_waits": "0",
+    "s3_paused_waits": "0",
     "s3_warm_over_floor": "<= 1.2",
     "s3_cold_ls_speedup": ">= 2",
     "s3_import_speedup": ">= 2",
@@ -42,6 +45,7 @@ COMMON_ROWS = ("read", "ls", "session_add_message")
 PAUSE_S = 130  # more than twice revalidate_ms
 PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
 PAUSED_TREES = 5  # for each row
+HOLD_S = 2  # far longer than a warm request
 
 
 def cold_rounds(backend: str, options) -> int:
@@ -62,6 +66,19 @@ def paused_trees(row: Row) -> list[str]:
     return [f"paused_{row.name}{number}" for number in range(count)]
 
 
+def count_waits(server: BenchServer, requests: list[tuple[Row, str]]) -> Counter:
+    """Counts by row the requests that wait for S3. Scans and checks in the background hide that from a count of S3
+    requests, so S3 gets a long delay, and a request has waited if it takes as long."""
+    waits = Counter()
+    server.proxy.hold_s = HOLD_S
+    for row, tree in requests:
+        start_s = time.monotonic()
+        row.request(server, tree)
+        waits[row.name] += time.monotonic() - start_s >= HOLD_S
+    server.proxy.hold_s = 0
+    return waits
+
+
 def measure_paused(rows: list[Row], servers: Servers, results: dict, options) -> None:
     """Repeats the warm rows after a pause without any request, and adds the ratios to their `results`."""
     group = {name: server for name, server in servers.by_name.items() if VARIANTS[name].defaults or name == "floor"}
@@ -70,6 +87,11 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
         return
     samples = {row.name: {name: Samples() for name in group} for row, _ in requests}
     in_parallel(lambda server: [row.request(server, tree) for row, tree in requests], group.values())
+    time.sleep(HOLD_S)  # so that a shorter bound than revalidate_ms would show
+    warm_waits = count_waits(group["ours_default"], requests)
+    progress(f"s3: pausing for {PAUSE_S} s")
+    time.sleep(PAUSE_S)
+    paused_waits = count_waits(group["ours_default"], requests)
     for _ in range(1 if options.quick else 3):
         progress(f"s3: pausing for {PAUSE_S} s")
         time.sleep(PAUSE_S)
@@ -77,6 +99,7 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
             for name, server in random.sample(list(group.items()), len(group)):
                 take_turn(lambda: row.request(server, tree), server.requests, samples[row.name][name], warm=False)
     for name, measured in samples.items():
+        results[name]["waits"] = {"warm": warm_waits[name], "paused": paused_waits[name]}
         results[name]["paused"] = {
             "rounds": count_rounds(measured),
             **{server: round(times.median_ms(), 2) for server, times in measured.items()},
@@ -258,6 +281,10 @@ def summarize(results: dict) -> dict:
     summary = {
         "s3_warm_requests": (sum, warm_requests("data")),
         **{f"s3_warm_{kind}_requests": (sum, warm_requests(kind)) for kind in ("expiry", "epoch", "lock")},
+        **{
+            f"s3_{when}_waits": (sum, [row["waits"][when] for row in rows("s3") if "waits" in row])
+            for when in ("warm", "paused")
+        },
         "s3_warm_over_floor": (max, ratios("over_floor", backend="s3", kind="warm")),
         "s3_paused_over_floor": (statistics.geometric_mean, ratios("paused_over_floor")),
         "s3_cold_ls_speedup": (min, ratios("speedup", backend="s3", name="cold_ls")),

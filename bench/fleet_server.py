@@ -61,7 +61,8 @@ def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
         **stack.enter_context(FakeModels()).settings(),
         "storage": s3_storage(bucket.endpoint, "server", "secret", PREFIX),
     }
-    server = stack.enter_context(Server(environment, work / "server", settings))
+    ragfs_config = {"python": {"exclusive": True}} if options.exclusive else None
+    server = stack.enter_context(Server(environment, work / "server", settings, ragfs_config))
     numbers = random.sample(range(0, options.keys, len(NAMES)), options.files // 2)
     calls = [(key_at(number).rpartition("/")[0], is_listing) for number in numbers for is_listing in (False, True)]
     bucket.delay_s = lambda _: 0

@@ -54,7 +54,7 @@ class BenchServer(Server):
 
     def __init__(self, *arguments, **variables):
         super().__init__(*arguments, **variables)
-        self.requests = []
+        self.requests, self.proxy = [], None
         self.launcher = [Path(__file__).with_name("openviking_launcher.py")]
 
     def command(self, *words: str) -> None:
@@ -120,7 +120,7 @@ class Servers:
             NO_SYNC if variant.ours and not variant.defaults else None,
         )
         if proxy:
-            server.requests = proxy.requests
+            server.requests, server.proxy = proxy.requests, proxy
             for tree in self._trees:
                 self._bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
         elif name != "floor":

@@ -112,6 +112,7 @@ def openviking(result: dict) -> list[str]:
                 "time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
                 "s3_paused_over_floor",
             ),
+            *(row for row in WAIT_ROWS if row.key in result),
         ),
     ]
     return [
@@ -152,11 +153,16 @@ def pace(result: dict) -> list[str]:
     ]
 
 
+WAIT_ROWS = [
+    Row("warm requests that wait for S3", "s3_warm_waits"),
+    Row("the same after a pause of 130 s", "s3_paused_waits"),
+]
 FLEET_ROWS = [
     Row(label, key)
     for label, key in [
         ("share of reads that wait for S3, minutes 2 to 5", "steady_waited"),
         ("the same on PostgreSQL", "postgres_waited"),
+        ("requests of one reader on S3, dollars a month", "steady_dollars"),
         ("minutes 2 and 3 after a restart with a cache disk", "restart_waited"),
         ("minutes 2 and 3 on a new host with Redis", "new_host_waited"),
         ("minutes 2 and 3 after an idle weekend", "after_weekend_waited"),
@@ -168,6 +174,13 @@ FLEET_ROWS = [
         ("stale reads of the writer's files", "stale_reads"),
         ("`openviking-server`: share of reads and listings that wait", "server_waited"),
         ("`openviking-server`: all requests, dollars a month", "server_dollars"),
+        ("without `exclusive`: share of reads that wait for S3, minutes 2 to 5", "default_steady_waited"),
+        ("without `exclusive`: requests of that reader, dollars a month", "default_steady_dollars"),
+        ("without `exclusive`: share of reads that wait for PostgreSQL", "default_postgres_waited"),
+        ("without `exclusive`: share of the reads of eight readers that wait", "default_waited_8_processes"),
+        ("without `exclusive`: requests of eight readers, dollars a month", "default_dollars_8_processes"),
+        ("without `exclusive`: `openviking-server`, share of calls that wait", "default_server_waited"),
+        ("without `exclusive`: `openviking-server`, dollars a month", "default_server_dollars"),
     ]
 ]
 
