@@ -46,6 +46,7 @@ FEATURES = {
     "outside changes of a directory": r"multi_writer\.outside_changes\.editors_and_git",
     "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
     "edits beside another program": r"upstream\.outside_edits\.edit_keeps",
+    "outside changes under OpenViking": r"upstream\.other_programs\.",
     "exclusive mounts": r"multi_writer\.exclusive\.an_outside_change",
     "shared: true": r"recovery\.Settings/TwoProcesses\..*_shared",
     "a failover of the cache": r"redis\.Near\w*/RedisCoherence\.Failover",

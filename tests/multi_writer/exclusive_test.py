@@ -41,15 +41,13 @@ def test_defaults(minio, tmp_path, monkeypatch):
     s3, sql = new_s3_tree(minio), ("sqlfs", {"db_path": f"{tmp_path}/tree.db"})
     inner = {"prefix": s3[1]["prefix"] + "/inner"}  # warns of unannounced writes
     cases = [
-        ("/local", s3, {}, True),
-        ("/local", s3, {"cache_ttl": 30, "stat_cache_ttl": 60}, True),
-        ("/local", s3, {"cache_ttl": 3600}, False),
-        ("/local", s3, {"exclusive": False}, False),
-        ("/local", s3, inner, False),
+        ("/local", s3, {}, False),
+        ("/local", s3, {"exclusive": True, "cache_ttl": 3600}, True),
+        ("/local", s3, {"exclusive": True} | inner, False),
         ("/other", s3, {}, False),
         ("/other", s3, {"exclusive": True}, True),
-        ("/other", sql, {}, True),
-        ("/other", sql, {"cache_ttl_seconds": 1}, False),
+        ("/other", sql, {}, False),
+        ("/other", sql, {"exclusive": True}, True),
     ]
     with Node(("localfs", {"local_dir": str(tmp_path)})) as node:
         assert not node.coordination()["exclusive"]
@@ -58,14 +56,14 @@ def test_defaults(minio, tmp_path, monkeypatch):
             node.call("mount", plugin, path, parameters | extra)
             assert node.call("cache_stats")["coordination"][path]["exclusive"] == expected, (path, plugin, extra)
             node.call("unmount", path)
-    for config in (
-        {"python": {"revalidate_ms": 70000}},
-        {"python": {"exclusive": False}},
-        agfs_config(cache={"shared": True}),
+    for config, expected in (
+        ({"python": {"exclusive": True, "revalidate_ms": 70000}}, True),
+        ({"python": {"exclusive": False}}, False),
+        ({"python": {"exclusive": True}} | agfs_config(cache={"shared": True}), False),
     ):
         write_config(tmp_path / "module.yaml", config)
         with Node(sql, RAGFS_CONFIG=f"{tmp_path}/module.yaml") as node:
-            assert not node.coordination()["exclusive"], config
+            assert node.coordination()["exclusive"] == expected, config
 
     use_keys(monkeypatch)
     monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
@@ -73,7 +71,8 @@ def test_defaults(minio, tmp_path, monkeypatch):
     for *options, expected in (
         (bucket, False),
         (bucket, "--exclusive", True),
-        (database, True),
+        (database, False),
+        (database, "--exclusive", True),
         (database, "--exclusive=false", False),
     ):
         with Server.of("--root", *options) as server:
@@ -134,8 +133,7 @@ def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
     for node in (other, finder):
         assert {node.content(f"/local/{name}") for name in names} == {b"new"}
         assert node.coordination()["floor_rises"]["outside_change"] == 1
-    assert other.coordination()["exclusive"]
-    assert finder.coordination()["exclusive"] == (backend == "s3"), "only a scan can rule out further changes"
+        assert node.coordination()["exclusive"]
 
     other.wait_for_hit("/local/keys", b"new")
     write_outside("end")
@@ -197,6 +195,7 @@ def test_ragfs_writers_cause_no_stale_read_and_no_warning(backend, request, redi
 
 def test_one_listing_confirms_the_entries_of_another_process(minio, redis, stack):
     tree, paths = new_s3_tree(minio), [f"/local/{number}/file" for number in range(20)]
+    tree[1]["exclusive"] = True
     cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
     first = stack.enter_context(Node(tree, cache=cache, options=UNLOCKED))
     for path in paths:

@@ -11,8 +11,11 @@ from pathlib import Path
 import pytest
 
 from harness import upstream
+from harness.call_context import ctx_of
 from harness.hosts import Host
 from harness.nodes import Node, local_tree, new_s3_tree, wait_for
+from harness.s3_deployed import objects_below, put_objects, send
+from harness.s3_proxy import Request, S3Proxy
 from harness.s3_servers import minio_process
 from harness.support import reserved_port, run
 
@@ -29,8 +32,8 @@ def expect(node: Node, path: str, content: bytes | None) -> None:
         node.wait_for_hit(path, content)
 
 
-def not_exclusive(tree: tuple[str, dict]) -> tuple[str, dict]:
-    return tree[0], {**tree[1], "exclusive": False}
+def exclusive(tree: tuple[str, dict]) -> tuple[str, dict]:
+    return tree[0], {**tree[1], "exclusive": True}
 
 
 def git(root: Path, *arguments: str) -> None:
@@ -170,18 +173,10 @@ def test_writes_of_upstreams_module(backend, request, tmp_path):
     )
     with (
         Node(tree) as node,
-        Node(not_exclusive(tree)) as polling,
         Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other,
     ):
         node.call("write", "/local/docs/a.md", b"old")
         node.wait_for_hit("/local/docs/a.md", b"old")
-        for name in (".abstract.md", ".overview.md"):
-            assert name not in polling.names("/local/docs")
-            assert polling.content(f"/local/docs/{name}") is None
-            other.call("write", f"/local/docs/{name}", b"summary")
-            time.sleep(1)
-            assert polling.content(f"/local/docs/{name}") == b"summary"
-
         for number, (acquire, path) in enumerate(
             (("pathlock_acquire_exact", "/local/docs/a.md"), ("pathlock_acquire_tree", "/local/docs"))
         ):
@@ -194,14 +189,59 @@ def test_writes_of_upstreams_module(backend, request, tmp_path):
 
 
 @pytest.mark.integration
+def test_a_read_of_an_old_entry_sends_no_more_requests_than_upstream(minio):
+    plugin, parameters = new_s3_tree(minio)
+    expected = {"same": b"old", "changed": b"new", "removed": None}
+    put_objects(minio, {f"{parameters['prefix']}/{name}/f": "old" for name in expected})
+
+    def requests_of(node: Node, name: str) -> int:
+        proxy.requests.clear()
+        assert node.content(f"/local/{name}/f") == expected[name]
+        return sum(".ragfs-s3-" not in request.path for request in proxy.requests)
+
+    with S3Proxy(minio) as proxy:
+        tree = plugin, parameters | {"endpoint": proxy.url, "cache_ttl": 1}
+        with Node(tree, cache={"scan_requests_per_minute": 0}) as ours:
+            for name in expected:
+                ours.wait_for_hit(f"/local/{name}/f", b"old")
+            put_objects(minio, {f"{parameters['prefix']}/changed/f": "new"})
+            send(minio, Request("DELETE", f"/tree/{parameters['prefix']}/removed/f", {}, {}))
+            time.sleep(1)
+            counts = {name: requests_of(ours, name) for name in expected}
+        with Node(tree, module=upstream.directory()) as theirs:
+            for name, count in counts.items():
+                assert 0 < count <= requests_of(theirs, name), counts
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("mode", ["revalidate", "host"])
+def test_a_lock_does_not_recreate_a_directory_that_another_host_has_removed(minio, mode):
+    tree = new_s3_tree(minio)
+    with Node(exclusive(tree)) as node:
+        for path in ("/local/d/p/f", "/local/d/other"):
+            node.call("write", path, b"old")
+        node.wait_for_hit("/local/d/other", b"old")
+        assert node.names("/local/d") == {"p", "other"}
+        with Host() as host, Node(tree, host) as other:
+            other.call("rm", "/local/d/p", True)
+        wait_for(lambda: node.content("/local/d/other") and node.coordination()["mode"] == mode, node.coordination)
+
+        lease = node.call("pathlock_acquire_exact", {}, "/local/d/p", 60.0)
+        context = ctx_of("/local/d/p", lease_ref=lease["lease_ref"])
+        node.call("with_keywords", "write", {"path": "/local/d/p", "data": b"file", "ctx": context})
+        node.call("pathlock_release", {}, lease)
+    assert objects_below(minio, f"{tree[1]['prefix']}/d/p") == {"": "file"}
+
+
+@pytest.mark.integration
 @pytest.mark.slow
 def test_changes_in_s3_and_sql_appear_within_a_minute(postgresql, mariadb, tmp_path, stack):
     port = stack.enter_context(reserved_port())
     stack.enter_context(minio_process(tmp_path / "minio", port))
     s3 = new_s3_tree(f"http://127.0.0.1:{port}")
     trees = [s3, ("sqlfs", dict(postgresql)), ("sqlfs", dict(mariadb))]
-    nodes = [stack.enter_context(Node(not_exclusive(tree))) for tree in trees]
-    exclusive_nodes = [stack.enter_context(Node(tree)) for tree in trees]
+    nodes = [stack.enter_context(Node(tree)) for tree in trees]
+    exclusive_nodes = [stack.enter_context(Node(exclusive(tree))) for tree in trees]
     for node in nodes:
         for name in ("changed", "removed"):
             node.call("write", f"/local/{name}", b"old")

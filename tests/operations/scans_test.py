@@ -131,14 +131,21 @@ def misses_of_a_walk():
     return client.cache_stats()["misses"] - before
 cold = misses_of_a_walk()
 time.sleep(9)
-print(json.dumps([cold, misses_of_a_walk(), client.cache_stats()["counters"]["scan_requests"]]))
+paused = misses_of_a_walk()
+deadline = time.monotonic() + 60
+while client.cache_stats()["counters"]["background_check"] < int(sys.argv[1]) and time.monotonic() < deadline:
+    time.sleep(0.1)
+print(json.dumps([cold, paused, client.cache_stats()["counters"]["scan_requests"]]))
 """
 
 
 def test_the_python_module_has_only_hits_after_a_pause(sent, tmp_path):
     write_config(tmp_path / "module.yaml", {"python": {"revalidate_ms": 8000}})
     environment = {**os.environ, "RAGFS_CONFIG": str(tmp_path / "module.yaml"), "PYTHONPATH": str(BUILD / "python")}
-    cold, paused, scan_requests = json.loads(run([sys.executable, "-c", MODULE_SCRIPT], env=environment))
+    command = [sys.executable, "-c", MODULE_SCRIPT, str(len(FILES))]
+    cold, paused, scan_requests = json.loads(run(command, env=environment))
     assert cold >= len(FILES) and paused == 0 and scan_requests > 0
     # mount() reads the first bytes of some files, to detect encryption.
-    assert file_requests(request for request in sent if "range" not in request.headers) == ["GET"] * len(FILES)
+    methods = file_requests(request for request in sent if "range" not in request.headers)
+    assert methods[: len(FILES)] == ["GET"] * len(FILES)
+    assert methods[len(FILES) :] == ["HEAD"] * len(FILES), "one check of the permission after each read"

@@ -298,7 +298,7 @@ def test_last_writes_of_the_old_replica_are_kept(replicas):
     ledger.edit(old)
     ledger.create_file(old)
     old.stop()
-    time.sleep(75)  # past revalidate_ms, after which an exclusive mount still serves an entry once
+    time.sleep(75)  # past revalidate_ms
     ledger.edit(new)
     ledger.remove_file(new)
     new.stop()

@@ -86,7 +86,7 @@ def test_each_change_is_seen_at_once(old, start, read):
             new(read)
             old(*change)
             assert new(read) == old(read), change
-        assert not new(status)["exclusive"] and new(is_child_in_period)
+        assert new(status)["mode"] == "revalidate" and new(is_child_in_period)
 
 
 def test_mutations_do_not_rely_on_cached_entries(old, start):
@@ -116,7 +116,7 @@ def test_restart_and_new_machine_continue_the_period(old, start, minio, capfd):
             assert 300 < logged_remaining_s(capfd) <= 601
     complete_period(minio, "p")
     with start() as new:
-        assert not new(is_in_period) and new(status)["exclusive"]
+        assert not new(is_in_period)
 
 
 def test_abandoned_attempt_does_not_use_up_the_period(old, start, minio, capfd):
@@ -144,7 +144,7 @@ def test_no_stale_entry_outlives_the_period(old, start, minio, capfd):
             time.sleep(remaining_s + 1)
             assert wait_until(lambda: is_period_complete(minio, "p"))  # although the replica is idle
             assert new(observe) == old(observe)
-            assert wait_until(lambda: new(observe) and new(status)["mode"] == "host") and new(status)["exclusive"]
+            assert wait_until(lambda: new(observe) and new(status)["mode"] == "host")
             return
     pytest.fail("no process started within the period")
 
@@ -152,7 +152,7 @@ def test_no_stale_entry_outlives_the_period(old, start, minio, capfd):
 def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypatch):
     for settings in ({"storage": {}}, {"sections": {}}, {"exclusive": True}):
         with start(**settings) as other:
-            assert not other(is_in_period) and other(status)["exclusive"], settings
+            assert not other(is_in_period), settings
     run([PROGRAM, "--config", tmp_path / "ov.conf", "touch", f"{TOP}/b"])
     write_config(tmp_path / "ragfs.yaml", {"python": {"exclusive": True}})
     monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))

@@ -1,6 +1,6 @@
 """A gateway answers a request with an error, and still delivers it later.
 
-Invariant: that delivery undoes no later mutation. On an exclusive mount, only a mutation that it could undo waits.
+Invariant: that delivery undoes no later mutation. With a working log, only a mutation that it could undo waits.
 Each wait takes 12 s, so the scenarios of one test run concurrently.
 """
 
@@ -218,15 +218,15 @@ def test_the_writer_waits_if_nothing_else_protects_later_writes(minio):
     def ignore_if_match(request):
         request.headers.pop("if-match", None)
 
-    def scenario(options, hosts=1):
+    def scenario(options, hosts=1, cache=None):
         with Gateway(minio, **options) as gateway:
-            nodes = [gateway.node(gateway.enter_context(Host())) for _ in range(hosts)]
+            nodes = [gateway.node(gateway.enter_context(Host()), cache) for _ in range(hosts)]
             for node in nodes * 2:
                 write("old")(node)
             assert gateway.hold(write("new"), nodes[0]) > KEPT_S
 
     cases = {
-        "not exclusive": ({"exclusive": False},),
+        "shared": ({}, 1, {"shared": True}),
         "a wrong ETag is accepted": ({"deviate": ignore_if_match},),
         "no common log": ({}, 2),
     }
