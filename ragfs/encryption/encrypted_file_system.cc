@@ -228,7 +228,14 @@ Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, con
   if (has_damaged_magic(stored.view())) {
     return fail(ErrorCode::invalid_data, fmt::format("{}: the header of the encrypted file is corrupt", path.text()));
   }
-  // The file is empty or predates encryption. Upstream RAGFS also returns such files unchanged.
+  // Both RAGFS and upstream seal even an empty file, so neither of them has stored this.
+  if (has_erased_header(stored.view())) {
+    return fail(ErrorCode::invalid_data,
+                fmt::format("{}: the stored file was emptied or zeroed, and has lost its encryption header; restore it "
+                            "from a backup, write it again, or remove it",
+                            path.text()));
+  }
+  // The file predates encryption, or another program has stored it. Upstream RAGFS also returns such files unchanged.
   if (!is_sealed(stored.view())) return stored;
   // The file may have been written through another mount, or by upstream RAGFS with the caller's account.
   const std::array<std::string_view, 4> accounts = {account_of(path), kSystemAccount, first_component(path),

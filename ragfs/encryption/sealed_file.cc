@@ -99,6 +99,12 @@ bool has_damaged_magic(std::string_view stored) {
          read_be16(stored, 8) == kNonceBytes && read_be16(stored, 10) == kNonceBytes;
 }
 
+bool has_erased_header(std::string_view stored) {
+  constexpr size_t kSectorBytes = 512;
+  if (is_sealed(stored)) return false;
+  return kMagic.starts_with(stored) || stored.substr(0, kSectorBytes).find_first_not_of('\0') == std::string_view::npos;
+}
+
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account) {
   const DeferFork defer_fork;  // OpenSSL takes global locks
   const std::unique_ptr<EVP_KDF, decltype(&EVP_KDF_free)> kdf(EVP_KDF_fetch(nullptr, "HKDF", nullptr), EVP_KDF_free);

@@ -44,6 +44,10 @@ bool is_sealed(std::string_view stored);
 // Returns true if `stored` has the rest of the fixed header, but not the magic number.
 bool has_damaged_magic(std::string_view stored);
 
+// Returns true if `stored` is what a fault leaves of a sealed file without any of its header: nothing, a part of the
+// magic number, or zeros in all of the first disk sector.
+bool has_erased_header(std::string_view stored);
+
 // Derives an account's key from the root key with HKDF-SHA256. Errors: internal (OpenSSL).
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account);
 

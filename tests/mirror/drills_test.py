@@ -239,9 +239,10 @@ def test_damaged_ciphertext_replaces_no_copy(pair, start):
 
     assert f"{len(files)} overwritten" in command(pair, *RESTORE, "/local/acme/d", "--overwrite")
     command(pair, *VERIFY)
-    primary.put("acme/d/1", b"")
-    assert "under the old name" in command(pair, "mv", "/local/acme/d/1", "/local/acme/moved")
-    assert files_of(backup)["acme/d/1"] == b"d 1"
+    for number, remains, problem in ((1, b"text", "under the old name"), (2, b"", "emptied or zeroed")):
+        primary.put(f"acme/d/{number}", remains)
+        assert problem in command(pair, "mv", f"/local/acme/d/{number}", f"/local/acme/moved{number}")
+        assert files_of(backup)[f"acme/d/{number}"] == f"d {number}".encode()
     command(pair, "rm", "/local/acme/d/0")
     assert {data.startswith(b"OVE1") for data in trash_of(backup)} == {backup.encrypted}
     command(pair, *RESTORE, "/local/acme/d/0")

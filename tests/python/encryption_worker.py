@@ -29,4 +29,12 @@ for number in range(120):
         client.write(path, data, ctx=ctx)
     elif client.read(path, ctx=ctx) != data or client.read(path, 3, 5, ctx=ctx) != data[3:8]:
         sys.exit(f"{path}: the contents differ from the {size} bytes that were written")
+# Neither module stores an empty file as it is, whichever call has made it.
+ctx = {"account_id": "acme"}
+for method in ("create", "touch"):
+    path = f"/local/acme/resources/{seed}/{method}"
+    if command == "write":
+        client.ensure_parent_dirs(path, ctx=ctx)
+        getattr(client, method)(path, ctx=ctx)
+    assert client.read(path, ctx=ctx) == b""
 print("done")

@@ -1,0 +1,93 @@
+"""An encrypted file that a fault has emptied or zeroed is an error in every interface. Plaintext stays readable."""
+
+import errno
+
+import pytest
+
+from harness.command import succeeds, try_ragfs
+from harness.config import agfs_config, local_mount, write_config
+from harness.fuse_mount import Mount
+from harness.server import Server
+from harness.workers import run_python
+
+KEY = {"ROOT_KEY": "ab" * 32}
+ENCRYPTION = {"encryption": {"root_key_env": "ROOT_KEY"}}
+DAMAGES = {
+    "emptied": lambda stored: b"",
+    "zeroed": lambda stored: bytes(len(stored)),
+    "first_block_zeroed": lambda stored: bytes(4096) + stored[4096:],
+    "cut": lambda stored: stored[:3],
+}
+PLAINTEXTS = {"text": b"a note\n", "letter": b"a", "video": b"\0\0\0\x18ftypmp42", "scan": bytes(128) + b"DICM"}
+MODULE = """
+import sys
+from harness import stand_in
+stand_in.install()
+import ragfs_python
+client = ragfs_python.RAGFSBindingClient(
+    config={"service_name": "s", "encryption": {"root_key": b"\\xab" * 32, "provider_type": 1}}
+)
+client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
+for name in sys.argv[2:] * 2:  # the second read finds the stored bytes in the cache
+    try:
+        sys.exit(f"{name} reads as {client.read(f'/local/acme/{name}/f')[:20]}")
+    except stand_in.pyagfs().AGFSInternalError as error:
+        assert f"/acme/{name}/f: the stored file was emptied or zeroed" in str(error), error
+"""
+
+
+@pytest.fixture
+def options(tmp_path):
+    """The command's options for the encrypted tree `data`, which has a file for each damage and plaintext."""
+    (tmp_path / "data").mkdir()
+    config = agfs_config(mounts=[local_mount(tmp_path / "data", "/m")], **ENCRYPTION)
+    options = ["-c", write_config(tmp_path / "ragfs.yaml", config), "--durability", "none"]
+    succeeds(*options, "mkdir", "/m/acme", env=KEY)
+    succeeds(*options, "write", "/m/acme/intact", "needle" * 1000, env=KEY)
+    account = tmp_path / "data/acme"
+    for name, damage in DAMAGES.items():
+        (account / name).mkdir()
+        (account / name / "f").write_bytes(damage((account / "intact").read_bytes()))
+    for name, content in PLAINTEXTS.items():
+        (account / name).write_bytes(content)
+    return options
+
+
+def test_commands_name_the_damaged_file(options, tmp_path):
+    for name in DAMAGES:
+        folder = f"/m/acme/{name}"
+        for command in (
+            ["cat", f"{folder}/f"],
+            ["grep", "needle", folder],
+            ["export", folder, tmp_path / f"export_{name}"],
+        ):
+            result = try_ragfs(*options, *command, env=KEY)
+            assert result.returncode != 0, command
+            assert f"/acme/{name}/f" in result.stderr and "emptied or zeroed" in result.stderr, result.stderr
+    succeeds(*options, "write", "/m/acme/emptied/f", "again", env=KEY)
+    assert succeeds(*options, "cat", "/m/acme/emptied/f", env=KEY) == "again"
+    succeeds(*options, "rm", "/m/acme/zeroed/f", env=KEY)
+
+
+def test_the_module_names_the_damaged_file(options, tmp_path):
+    run_python("-c", MODULE, tmp_path / "data", *DAMAGES)
+
+
+def test_the_server_refuses_damage_and_serves_plaintext(options, tmp_path):
+    with Server(mounts=[local_mount(tmp_path / "data", "/m")], agfs=ENCRYPTION, environment=KEY) as server:
+        assert server.url, server.start_error
+        for name in DAMAGES:
+            assert server.request("GET", f"/api/v1/files?path=/m/acme/{name}/f")[0] == 500, name
+        for name, content in PLAINTEXTS.items():
+            assert server.request("GET", f"/api/v1/files?path=/m/acme/{name}")[2] == content
+
+
+@pytest.mark.integration
+def test_the_fuse_mount_refuses_damage(options, tmp_path):
+    with Mount(options, tmp_path / "mount", env=KEY) as mount:
+        for name in DAMAGES:
+            with pytest.raises(OSError) as raised:
+                (mount / f"m/acme/{name}/f").read_bytes()
+            assert raised.value.errno == errno.EIO
+        (mount / "m/acme/emptied/f").write_bytes(b"again")
+        assert (mount / "m/acme/emptied/f").read_bytes() == b"again"
