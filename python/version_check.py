@@ -128,6 +128,38 @@ def obstacle(module, version: str, bundled: str | None) -> str | None:
     return f"the module lacks {', '.join(missing)}" if missing else None
 
 
+def read_ov_conf() -> dict:
+    """The ov.conf that OpenViking will load, or {} if there is none. An unknown release may have another loader."""
+    named = os.environ.get("OPENVIKING_CONFIG_FILE")
+    for name in [named] if named else ["~/.openviking/ov.conf", "/etc/openviking/ov.conf"]:
+        if os.path.exists(file := os.path.expanduser(name)):
+            return json.loads(os.path.expandvars(Path(file).read_text("utf-8-sig")))
+    return {}
+
+
+def harm_of_fallback() -> tuple[str, str] | None:
+    """What OpenViking's own module would do to this deployment, and how to accept that. None if it would do no harm."""
+    if os.environ.get("RAGFS_CONFIG"):
+        return "would ignore the settings in RAGFS_CONFIG", "To run without these settings, unset RAGFS_CONFIG."
+    try:
+        storage = read_ov_conf().get("storage") or {}
+        has_backups = ((storage.get("agfs") or {}).get("backups") or {}).get("items")
+        # These two settings turn off OpenViking's workspace lock, which otherwise keeps a second server from starting.
+        has_remote_index = (storage.get("vectordb") or {}).get("backend") not in (None, "local", "cuvs")
+        skips_lock = str(storage.get("skip_process_lock")).lower() in ("true", "1", "1.0", "yes", "on", "t", "y")
+    except (OSError, ValueError, AttributeError) as error:
+        return f"may not suit ov.conf, which cannot be read ({error})", "Otherwise, repair ov.conf."
+    if has_backups:
+        return "would stop the backups in ov.conf", (
+            "To run without them, set up another backup and remove storage.agfs.backups from ov.conf."
+        )
+    if has_remote_index or skips_lock:
+        return "would hide its writes from other replicas, which ov.conf allows, and they could lose edits", (
+            "To use that module anyway, stop all replicas and run `pip uninstall ragfs-python` on each."
+        )
+    return None
+
+
 def decide(module, importing: bool) -> tuple[str, str]:
     version = str(getattr(sys.modules["openviking"], "__version__", "unknown"))
     if version in SUPPORTED_VERSIONS:
@@ -141,18 +173,11 @@ def decide(module, importing: bool) -> tuple[str, str]:
     problem = f"{ours} does not support OpenViking {version}: {reason}."
     if not bundled:
         return "stop", f"{problem} OpenViking has no module of its own. {advice}"
-    if os.environ.get("RAGFS_CONFIG"):
-        return "stop", (
-            f"{problem} OpenViking's own module would ignore the settings in RAGFS_CONFIG. {advice} "
-            "To run without these settings, unset RAGFS_CONFIG."
-        )
+    if harm := harm_of_fallback():
+        return "stop", f"{problem} OpenViking's own module {harm[0]}. {advice} {harm[1]}"
     if not importing:
         return "stop", f"{problem} OpenViking cannot load its own module, as ragfs_python was imported first. {advice}"
-    return "fall back", (
-        f"{problem} OpenViking will load its own module. The backups that ragfs-python maintains "
-        "stop. Replicas that still use ragfs-python see this server's writes as outside changes, "
-        f"which can take up to a day to appear. {advice}"
-    )
+    return "fall back", f"{problem} OpenViking will load its own module. {advice}"
 
 
 def check(module, importing: bool) -> None:

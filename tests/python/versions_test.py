@@ -1,5 +1,6 @@
 """Other releases of OpenViking beside our module: which module serves, what is logged, and what doctor says."""
 
+import json
 import runpy
 import shutil
 import subprocess
@@ -54,7 +55,7 @@ def assert_unsupported(installation, reason):
     output = serve(installation)
     assert "found zero" in output and OUR_LINE not in output, output
     (warning,) = (line[line.index("ragfs-python") :] for line in output.splitlines() if "ragfs-python" in line)
-    assert reason in warning and "outside changes" in warning and "backups that ragfs-python maintains stop" in warning
+    assert reason in warning and "will load its own module" in warning
     assert warning in installation.doctor()
 
     settings = config_file(EMBEDDED)
@@ -98,6 +99,23 @@ def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
 )
 def test_newer_release_with_another_interface_uses_its_own_module(tmp_path, old, new):
     assert_unsupported(install(tmp_path, future_release(tmp_path, old, new)), new.decode())
+
+
+def test_unfit_release_does_not_start_with_backups_or_replicas(tmp_path):
+    installation = install(tmp_path, future_release(tmp_path, b"copy_within_mount", b"copy_across_mount"))
+    backup = {"name": "b", "backend": "local", "params": {"workspace": str(tmp_path / "backup")}}
+    for settings, harm, way_out in (
+        ({"agfs": {"backups": {"items": [backup]}}}, "stop the backups", "remove storage.agfs.backups"),
+        ({"vectordb": {"backend": "http", "url": "http://127.0.0.1:1"}}, "other replicas", "pip uninstall"),
+        ({"skip_process_lock": True}, "other replicas", "pip uninstall"),
+    ):
+        installation.conf.write_text(json.dumps({"storage": {"workspace": str(tmp_path / "data"), **settings}}))
+        output = serve(installation)
+        error = output.splitlines()[-1].removeprefix("RuntimeError: ")
+        assert "found zero" not in output and harm in error and way_out in error and "Install a matching" in error, (
+            output
+        )
+        assert error in installation.doctor(CONFIG)
 
 
 def test_doctor_ignores_log_lines_after_the_answer(tmp_path):

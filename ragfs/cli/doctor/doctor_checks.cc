@@ -275,8 +275,8 @@ void check_new_instance(Config config, std::vector<Finding>& findings) {
   check_instance(**instance, findings);
 }
 
-Finding check_module() {
-  const Result<LoadedModule> module = probe_openviking();
+Finding check_module(const std::string& ov_conf) {
+  const Result<LoadedModule> module = probe_openviking(ov_conf);
   if (!module && module.error().code == ErrorCode::not_found) {
     return Finding::warning("module", fmt::format("unknown, because {}", module.error().message));
   }
@@ -361,7 +361,7 @@ bool uses_ov_conf(Session& session) {
 std::vector<Finding> run_checks(Session& session, bool is_served) {
   std::vector<Finding> findings;
   const bool for_openviking = uses_ov_conf(session);
-  if (for_openviking) findings.push_back(check_module());
+  if (for_openviking) findings.push_back(check_module(session.source()));
   const auto config = session.load();
   if (!config) {
     findings.push_back(failure_finding("configuration", config.error(), std::string(hint_for(config.error().code))));

@@ -84,11 +84,12 @@ std::string answer_of(const std::string& command) {
 
 }  // namespace
 
-Result<LoadedModule> probe_openviking() {
+Result<LoadedModule> probe_openviking(const std::string& ov_conf) {
   const std::filesystem::path server = find_openviking_server();
   if (server.empty()) return fail(ErrorCode::not_found, "openviking-server is not next to this program or in $PATH");
   const std::string python = interpreter_of(server);
-  const std::string line = answer_of(fmt::format("{} -c {}", quote_for_shell(python), quote_for_shell(kProbeScript)));
+  const std::string line = answer_of(fmt::format("OPENVIKING_CONFIG_FILE={} {} -c {}", quote_for_shell(ov_conf),
+                                                 quote_for_shell(python), quote_for_shell(kProbeScript)));
   const std::string text = line.starts_with(kAnswerPrefix) ? line.substr(kAnswerPrefix.size()) : "";
   const auto answer = parse_json(text);
   if (!answer.is_object()) return fail(ErrorCode::io, fmt::format("{} cannot import OpenViking: {}", python, line));

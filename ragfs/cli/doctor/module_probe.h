@@ -23,9 +23,10 @@ struct LoadedModule {
   bool stops = false;           // that problem prevents the start
 };
 
-// Uses the openviking-server in the directory of this program, or else the first one in $PATH.
+// Uses the openviking-server in the directory of this program, or else the first one in $PATH. `ov_conf` is the file
+// with which the server will start; it decides whether our module lets an unsupported OpenViking start.
 // Errors: not_found if there is none; io if its interpreter cannot import OpenViking.
-Result<LoadedModule> probe_openviking();
+Result<LoadedModule> probe_openviking(const std::string& ov_conf);
 
 // The shell command that installs our module from source into that OpenViking's environment.
 std::string install_command(const LoadedModule& module);
