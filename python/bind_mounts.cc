@@ -307,8 +307,8 @@ void bind_mount_calls(ClientClass& type) {
         const std::string name(text_of(fstype, "fstype"));
         const std::string path_text(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
-        const auto lines =
-            value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
+        const auto lines = value_or_throw_verbatim(
+            without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
         for (const std::string& line : lines) announce(line);
         return message_dict(fmt::format("mounted {} at {}", name, path_text));
       },

@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <nlohmann/json.hpp>
+#include "openviking/client/error_text.h"
 #include "python/gil.h"
 
 namespace ragfs::python {
@@ -83,7 +84,9 @@ py::object exception_class(const std::string& type) {
   }
 }
 
-void throw_error(const ClientError& error) {
+void throw_error(const ClientError& error) { throw_verbatim({error.type, openviking::unambiguous_text(error)}); }
+
+void throw_verbatim(const ClientError& error) {
   const py::object type = exception_class(error.type);
   // The message may contain a file name that is not valid UTF-8.
   PyErr_SetObject(type.ptr(), call_python(type, text_object(error.message)).ptr());

@@ -27,8 +27,10 @@ namespace py = pybind11;
 using openviking::ClientError;
 using openviking::ClientResult;
 
-// Raises `error` as a Python exception. As in upstream, the class is looked up on each call.
+// Raises `error` as a Python exception with unambiguous_text(). As in upstream, the class is looked up on each call.
 [[noreturn]] void throw_error(const ClientError& error);
+// Raises `error` with its text unchanged. Only for calls whose errors OpenViking never classifies, such as mount().
+[[noreturn]] void throw_verbatim(const ClientError& error);
 // Returns the exception object instead of raising it.
 py::object exception_object(const ClientError& error);
 // Returns the class of that name, or RuntimeError if it cannot be imported, as without OpenViking.
@@ -40,6 +42,12 @@ py::object exception_class(const std::string& type);
 template <typename T>
 T value_or_throw(ClientResult<T> result) {
   if (!result) throw_error(result.error());
+  if constexpr (!std::is_void_v<T>) return std::move(*result);
+}
+
+template <typename T>
+T value_or_throw_verbatim(ClientResult<T> result) {
+  if (!result) throw_verbatim(result.error());
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 

@@ -24,17 +24,20 @@ nlohmann::json read_git_section(const std::string& path) {
   std::string text;
   for (char c = 0; file.get(c);) text += c;
   if (!file.eof()) {
-    throw_error({"RuntimeError", fmt::format("read config_path {}: {} (os error {})", path, ::strerror(errno), errno)});
+    throw_verbatim(
+        {"RuntimeError", fmt::format("read config_path {}: {} (os error {})", path, ::strerror(errno), errno)});
   }
   py::object section;
   try {
     section = call_python(toml.attr("loads"), bytes_object(text).attr("decode")()).attr("get")("git");
   } catch (const py::error_already_set& error) {
     if (!error.matches(PyExc_ValueError)) throw;
-    throw_error({"RuntimeError", fmt::format("parse config_path: {}: {}", path, std::string(py::str(error.value())))});
+    throw_verbatim(
+        {"RuntimeError", fmt::format("parse config_path: {}: {}", path, std::string(py::str(error.value())))});
   }
   if (section.is_none()) return nullptr;
-  if (!PyDict_Check(section.ptr())) throw_error({"RuntimeError", "parse config_path: git must be a table in " + path});
+  if (!PyDict_Check(section.ptr()))
+    throw_verbatim({"RuntimeError", "parse config_path: git must be a table in " + path});
   return config_of(section);
 }
 
@@ -47,7 +50,8 @@ void set_up_inline_hits(bool has_cache) {
     call_python(import_module("ragfs_asyncio.openviking").attr("_install_on_request"), has_cache);
     return;
   }
-  if (!value.empty()) throw_error({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
+  if (!value.empty())
+    throw_verbatim({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
   // Another program must not import OpenViking only because it is installed.
   if (!has_cache || !is_called_by_openviking()) return;
   // The module's file also works alone, without the rest of the wheel.
@@ -79,7 +83,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   }
   const bool has_git = sections.contains("git");
   const nlohmann::json git_section = git_path && !has_git ? read_git_section(*git_path) : nlohmann::json();
-  openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_section));
+  openviking::Options options = value_or_throw_verbatim(openviking::parse_options(path, sections, git_section));
   default_to_own_interpreter(options.config.cache);
   if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
@@ -87,7 +91,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
   set_up_inline_hits(options.cache_enabled);
   auto bound = std::make_shared<BoundClient>();
-  bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
+  bound->client = value_or_throw_verbatim(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(bound);
   return bound;
 }
@@ -112,7 +116,7 @@ PYBIND11_MODULE(ragfs_python, module) {
   rp::bind_locks(type);
   rp::bind_privacy(module);
   module.def("reopen_tracing_file",
-             [] { rp::value_or_throw(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
+             [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   py::module_::import("atexit").attr("register")(py::cpp_function(&rp::prepare_clients_for_exit));

@@ -138,7 +138,7 @@ ClientError to_client_error(const Error& error, std::string_view plugin, ClientO
   ClientError translated = translate_error(reworded, plugin, op);
   reworded.effect = error.effect;
   reworded.message = std::move(translated.message);
-  return {std::move(translated.type), reworded.detail(op == ClientOp::rename ? "move" : "call")};
+  return {std::move(translated.type), reworded.detail(op == ClientOp::rename ? "move" : "call"), error.code};
 }
 
 ClientError to_lock_error(const Error& error) {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <expected>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -17,6 +18,7 @@ namespace ragfs::openviking {
 struct ClientError {
   std::string type;  // name of the class, such as "AGFSNotFoundError" or "ValueError"
   std::string message;
+  std::optional<ErrorCode> cause = {};  // the code of the Error that was translated, if there was one
 };
 
 template <typename T>

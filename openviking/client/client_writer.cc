@@ -13,6 +13,7 @@
 #include <deque>
 #include <utility>
 
+#include "openviking/client/error_text.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/names.h"
@@ -124,8 +125,13 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
 
 ClientResult<void> ClientWriter::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
   ResolvedPath location;
-  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::mkdir, location));
-  return to_client_result(location.mount.file_system->mkdir(ctx, location.in_mount(), mode), location, ClientOp::mkdir);
+  ClientResult<void> made = resolver_.resolve(path, ClientOp::mkdir, location);
+  if (made) {
+    made =
+        to_client_result(location.mount.file_system->mkdir(ctx, location.in_mount(), mode), location, ClientOp::mkdir);
+  }
+  if (!made) return std::unexpected(as_mkdir_error(std::move(made.error())));
+  return {};
 }
 
 ClientResult<void> ClientWriter::ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode) {

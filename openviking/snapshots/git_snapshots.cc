@@ -34,7 +34,7 @@ bool is_absent(const ClientError& error) {
 }
 
 std::unexpected<ClientError> vfs_error(const ClientError& error) {
-  return fail_with("RuntimeError", "vfs: " + error.message);
+  return std::unexpected(ClientError{"RuntimeError", "vfs: " + error.message, error.cause});
 }
 
 // The metadata is set only `with_versions`, because read_many() returns none.

@@ -176,7 +176,7 @@ def test_settings(minio, tmp_path):
     def log(git: dict, **env: str) -> str:
         return scenario("call", git, tmp_path, "git_log", MAIN, **env)
 
-    assert "bucket none does not exist" in log(in_s3(minio, bucket="none"))
+    assert "bucket none does-not-exist" in log(in_s3(minio, bucket="none"))
     assert "check the secret access key" in log(in_s3(minio, secret_key="wrong"))
     assert log(in_s3(minio, cas_mode="other")) == "ValueError: unsupported cas_mode: other"
     without_keys = in_s3(minio, access_key=None, secret_key=None)
