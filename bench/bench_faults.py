@@ -84,8 +84,8 @@ def power_cuts(module: Path, file_system: str) -> Iterator[Figure]:
     damaged, undone = cut_power(module, file_system, commits_journal=True)
     yield Figure(f"{title} after a journal commit: files lost, of {files}", damaged + undone, True)
     damaged, undone = cut_power(module, file_system, commits_journal=False)
-    yield Figure(f"{title} at once: files lost, of {files}", damaged, True)
-    yield Figure(f"{title} at once: writes undone as a whole", undone)
+    yield Figure(f"{title} at once: files damaged, of {files}", damaged, True)
+    yield Figure(f"{title} at once: writes undone as a whole", undone, True)
 
 
 def fill_disk(filler: Path) -> None:

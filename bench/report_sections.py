@@ -354,8 +354,6 @@ def faults(result: dict) -> list[str]:
             ["measurement", "RAGFS", "upstream"],
             ([label, row["ours"], row["upstream"]] for label, row in result["rows"].items()),
         ),
-        "The default [durability](../docs/operations/durability.md) lets a power cut undo the last writes as a "
-        "whole. These do not count as lost.",
         comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files")], "upstream", "RAGFS"),
     ]
 

@@ -178,7 +178,7 @@ const std::vector<Row>& rows() {
       {"storage.agfs.mounts[0].type", "memfs", "memfs", "s3", "one of localfs, memfs, s3fs, sqlfs,", ""},
       {"storage.agfs.mounts[0].local_dir", "/srv", "\"/srv\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.mounts[0].durability", "atomic", "atomic", "true", "one of sync, atomic, none", ""},
-      {"python.durability", "sync", "sync", "true", "one of sync, atomic, none", ""},
+      {"python.durability", "atomic", "atomic", "true", "one of sync, atomic, none", ""},
       {"storage.agfs.mounts[0].capacity_bytes", "1MiB", "1048576", "12", "a size from 4096", ""},
       {"storage.agfs.mounts[0].max_entries", "10", "10", "0", "an integer from 1", ""},
       {"storage.agfs.mounts[0].cache", "false", "false", "maybe", "true or false", ""},

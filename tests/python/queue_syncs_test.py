@@ -1,4 +1,4 @@
-"""The SQLite queue syncs as often as the setting `durability` requires, and by default no more often than upstream."""
+"""The SQLite queue syncs as often as the setting `durability` requires; with `atomic`, no more often than upstream."""
 
 import sys
 import tempfile
@@ -48,7 +48,7 @@ def count_syncs(module: Path, config: dict | None = None) -> int:
 
 
 def test_queue_follows_the_durability_setting(upstream_module):
-    by_default, in_upstream = count_syncs(OURS), count_syncs(upstream_module)
-    print(f"syncs for {OPERATIONS} operations: {by_default}; upstream: {in_upstream}")
-    assert 0 < by_default <= in_upstream + 5
-    assert count_syncs(OURS, {"python": {"durability": "sync"}}) >= OPERATIONS
+    atomic, in_upstream = count_syncs(OURS, {"python": {"durability": "atomic"}}), count_syncs(upstream_module)
+    print(f"syncs for {OPERATIONS} operations: {atomic}; upstream: {in_upstream}")
+    assert 0 < atomic <= in_upstream + 5
+    assert count_syncs(OURS) >= OPERATIONS

@@ -181,8 +181,8 @@ for n in range(200):
 
 
 @pytest.mark.integration
-def test_python_leaves_old_or_new_contents_by_default(disk):
-    assert contents_after_overwriting(disk, {}) <= {OLD, NEW}
+def test_atomic_leaves_old_or_new_contents(disk):
+    assert contents_after_overwriting(disk, {"durability": "atomic"}) <= {OLD, NEW}
     if disk.file_system == "xfs":
         assert not contents_after_overwriting(disk, {"durability": "none"}) <= {OLD, NEW}
 
@@ -198,23 +198,40 @@ def test_atomic_covers_a_rename_over_a_file(disk):
     assert (root / "a/f").read_bytes() in (OLD, NEW)
 
 
+PYTHON_MUTATIONS = [
+    f"write('/local/a/f', {NEW})",
+    f"write('/local/x/y/f', {NEW})",
+    "mkdir('/local/a/new')",
+    "rm('/local/a/f')",
+    "rm('/local/t', True)",
+    "mv('/local/a/f', '/local/b/moved')",
+    "copy_within_mount('/local/a/f', '/local/b/h')",
+]
+
+
 @pytest.mark.integration
-@pytest.mark.parametrize(
-    "options, config", [({"durability": "sync"}, None), ({}, {"python": {"durability": "sync"}})], ids=["mount", "file"]
-)
-def test_python_can_sync(disk, options, config):
-    root = fresh_tree(disk)
-    run_python(
-        "-c",
-        CLIENT
-        + f"""
-client.mount("localfs", "/local", {{"local_dir": "{root}", **{options}}})
-client.write("/local/x/y/f", {NEW})
-""",
-        config=config,
-    )
+def test_python_mutations_survive_by_default(disk):
+    def contents(root):  # The removal of a lock file is not synced.
+        return {path: state for path, state in snapshot(root).items() if ".ovlock" not in path.name}
+
+    for mutation in PYTHON_MUTATIONS:
+        root = fresh_tree(disk)
+        (root / "backend_meta.json").touch()  # or the mount would be a change of its own
+        disk.sync()
+        before = contents(root)
+        run_python("-c", CLIENT + f"client.mount('localfs', '/local', {{'local_dir': '{root}'}})\nclient.{mutation}")
+        acknowledged = contents(root)
+        crash(disk)
+        assert contents(root) == acknowledged != before, mutation
+
+
+@pytest.mark.integration
+def test_python_queues_survive_by_default(disk):
+    mount = CLIENT + f"client.mount('queuefs', '/queue', {{'backend': 'sqlite', 'db_path': '{disk.path}/db'}})\n"
+    # Closing the database would sync it in every mode.
+    run_python("-c", mount + "client.mkdir('/queue/q')\nclient.write('/queue/q/enqueue', b'job')\nos._exit(0)")
     crash(disk)
-    assert (root / "x/y/f").read_bytes() == NEW
+    assert '"job"' in run_python("-c", mount + "print(client.read('/queue/q/peek').decode())")
 
 
 @pytest.mark.integration
