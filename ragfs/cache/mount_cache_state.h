@@ -19,6 +19,7 @@
 #include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/confirmations.h"
+#include "ragfs/cache/coherence/hard_link_check.h"
 #include "ragfs/cache/coherence/served_versions.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/cache/stats/cache_counters.h"
@@ -38,6 +39,7 @@ struct MountCacheConfig {
   bool enabled = true;
   bool cacheable = true;  // false keeps the cache off, even after set_enabled()
   IdentityUse use;
+  HardLinkCheck::VersionProbe probe_version;  // set for a local directory whose entries can be older than one second
   // An entry is revalidated when it is older than this; 0 = never.
   int64_t revalidate_ms = 0;
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
@@ -81,7 +83,9 @@ class MountCacheState {
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendCacheState>& identity() const { return identity_; }
   // The result may be used for only one file system call. It does not copy the text of `path`.
-  CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
+  CachePath cache_path(PathView path) const {
+    return {*identity_, path, ages_, confirmations_, scanner_, hard_links_.get()};
+  }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
   // False if the configuration forbids caching, or if the backend has no identity.
@@ -168,6 +172,7 @@ class MountCacheState {
   const bool tracks_hot_keys_;
   const bool is_long_running_;
   const bool writes_trust_absence_;
+  const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::probe_version
   const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;
   const MountPolicy policy_;

@@ -3,6 +3,7 @@
 import os
 import shutil
 import tempfile
+import time
 from pathlib import Path
 
 from harness import stand_in
@@ -45,6 +46,38 @@ def reads_see_queued_events(root: Path) -> None:
         expect_cached(client, "/local/d/f", b"y" * size)
 
 
+def reads_see_writes_through_later_links(base: Path) -> None:
+    """The links are outside the tree and are removed again, so the tree gets no event at all."""
+    (base / "root").mkdir()
+    client = mount(base / "root")
+    views = {
+        "read": lambda d: len(client.read(f"{d}/f")),
+        "inline": lambda d: len(client._try_read(f"{d}/f") or client.read(f"{d}/f")),
+        "read_many": lambda d: len(client.read_many([f"{d}/f"])[0]),
+        "stat": lambda d: client.stat(f"{d}/f")["size"],
+        "ls": lambda d: client.ls(d)[0]["size"],
+        "large_ls": lambda d: client.ls(d)[0]["size"],
+        "tree": lambda d: client.tree_directory(d)[0]["info"]["size"],
+    }
+    for name in (*views, "unchanged"):
+        (base / "root" / name).mkdir()
+        (base / "root" / name / "f").write_bytes(b"old")
+    for number in range(300):
+        (base / f"root/large_ls/g{number}").touch()
+    for size in (3, 5):
+        for name, view in views.items():
+            assert view(f"/local/{name}") == view(f"/local/{name}") == size, name
+            os.link(base / "root" / name / "f", base / "link")
+            (base / "link").write_bytes(b"x" * (size + 2))
+            (base / "link").unlink()
+        expect_cached(client, "/local/unchanged/f", b"old")
+        client.ls("/local/unchanged")
+        time.sleep(1)
+        # Old entries that equal the disk are still hits, and need no thread.
+        assert client._try_read("/local/unchanged/f") == b"old" and client._try_ls("/local/unchanged")
+    assert {name: view(f"/local/{name}") for name, view in views.items()} == dict.fromkeys(views, 7)
+
+
 def calls_follow_a_replaced_root(base: Path, replaced: str) -> None:
     def make(name: str, content: bytes) -> None:
         (base / name / "root").mkdir(parents=True)
@@ -77,6 +110,7 @@ def calls_follow_a_replaced_root(base: Path, replaced: str) -> None:
 
 
 reads_see_queued_events(Path(tempfile.mkdtemp()))
+reads_see_writes_through_later_links(Path(tempfile.mkdtemp()))
 for part in ("parent/root", "parent", "link"):
     calls_follow_a_replaced_root(Path(tempfile.mkdtemp()), part)
 print("done")

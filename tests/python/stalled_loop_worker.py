@@ -61,9 +61,9 @@ async def warm_up(client) -> None:
 
 
 @contextlib.contextmanager
-def stalled_disk(threads: list[str]):
+def stalled_disk(threads: list[str], options=("-o", os.devnull)):
     """Each file system call of these threads hangs, even if the kernel could answer it from memory."""
-    command = ["strace", "-o", os.devnull, "-e", f"inject={DISK_CALLS}:delay_enter=1000s", "-p", ",".join(threads)]
+    command = ["strace", "-e", f"inject={DISK_CALLS}:delay_enter=1000s", *options, "-p", ",".join(threads)]
     with subprocess.Popen(command, stderr=subprocess.PIPE) as tracer:
         try:
             for _ in threads:
@@ -71,6 +71,17 @@ def stalled_disk(threads: list[str]):
             yield
         finally:
             tracer.kill()
+
+
+@contextlib.contextmanager
+def stalled_disk_for_loop():
+    """Like stalled_disk(), but the thread may look up a path in the kernel's cache, and call fstat() on the result."""
+    trace = f"{ROOT}.trace"
+    with stalled_disk([str(os.getpid())], ("-e", "inject=openat2,fstat:delay_enter=1us", "-o", trace)):
+        yield
+    with open(trace) as lines:
+        opened = [line for line in lines if line.startswith("openat2(")]
+    assert all("O_PATH" in line and "RESOLVE_CACHED" in line for line in opened), opened
 
 
 async def assert_no_sleep_until_hits_end(client) -> None:
@@ -96,7 +107,8 @@ async def disk(threads: ThreadPoolExecutor) -> None:
     threads.submit(read_all, client, "/link").result()
     # The loop's thread is stalled separately, because a traced thread sleeps in each system call.
     loop_thread = str(os.getpid())
-    with stalled_disk([loop_thread]):
+    time.sleep(1)  # older entries are compared with the disk
+    with stalled_disk_for_loop():
         while await count_inline(client, "/m") < len(CALLS):  # a lease of the cache may have ended meanwhile
             threads.submit(read_all, client, "/m").result()
         await count_inline(client, "/link")
@@ -105,7 +117,7 @@ async def disk(threads: ThreadPoolExecutor) -> None:
         write = threads.submit(client.write, "/m/d/other", b"x")
         with open(f"{ROOT}/d/f", "wb") as outside:
             outside.write(b"new")
-        with stalled_disk([loop_thread]):
+        with stalled_disk_for_loop():
             assert not await is_inline(client, "read", "/m/d/f")
         await assert_no_sleep_until_hits_end(client)
         assert not write.done()

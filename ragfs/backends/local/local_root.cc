@@ -1,11 +1,14 @@
 #include "ragfs/backends/local/local_root.h"
 
 #include <fmt/format.h>
+#include <linux/openat2.h>
 #include <unistd.h>
 
 #include <array>
 #include <filesystem>
 
+#include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 
@@ -86,6 +89,16 @@ void LocalRoot::follow() {
 
 void LocalRoot::note_mount_of(int fd) {
   if (!has_other_kinds_ && file_system_kind(files_, fd) != kind_) has_other_kinds_ = true;
+}
+
+std::optional<uint64_t> LocalRoot::try_version_hash(PathView file) const {
+  constexpr uint64_t kRules = RESOLVE_CACHED | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV;
+  const OwnedFd opened(files_, files_.openat2(fd(), RelativePath(file).c_str(), O_PATH | O_CLOEXEC, 0, kRules));
+  struct stat status = {};
+  if (!opened || files_.fstat(opened.get(), &status) < 0 || !S_ISREG(status.st_mode)) return std::nullopt;
+  // If the link was made within one tick of the file's previous change, the version may be the same.
+  if (status.st_nlink != 1) return std::nullopt;
+  return hash64(version_of(status));
 }
 
 Result<void> LocalRoot::check(PathView file) const {

@@ -32,6 +32,7 @@ namespace ragfs {
 
 class AgePolicy;
 class Confirmations;
+class HardLinkCheck;
 
 // How a mount uses its backend identity.
 struct IdentityUse {
@@ -81,8 +82,13 @@ class CachePath {
   // Creates a path that belongs to no mount. It can compare stamps with the log, but cannot be used to look up entries.
   CachePath(const BackendCacheState& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
   CachePath(const BackendCacheState& backend_in, PathView path_in, const AgePolicy& ages_in,
-            Confirmations& confirmations_in, ScanListener* scanner_in)
-      : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
+            Confirmations& confirmations_in, ScanListener* scanner_in, HardLinkCheck* hard_links_in)
+      : backend(&backend_in),
+        path(path_in),
+        ages(&ages_in),
+        confirmations(&confirmations_in),
+        scanner(scanner_in),
+        hard_links(hard_links_in) {}
 
   // These three methods return true if this process's view of the log shows every write that was acknowledged before
   // the file system call began. The view can then validate entries; otherwise only the backend can.
@@ -121,10 +127,11 @@ class CachePath {
 
   const BackendCacheState* backend;
   PathView path;  // relative to the backend's root
-  // These three point to objects of the mount. They are nullptr if the path belongs to no mount.
+  // These four point to objects of the mount. They are nullptr if the path belongs to no mount.
   const AgePolicy* ages = nullptr;
   Confirmations* confirmations = nullptr;
-  ScanListener* scanner = nullptr;  // also nullptr if the mount does not scan
+  ScanListener* scanner = nullptr;      // also nullptr if the mount does not scan
+  HardLinkCheck* hard_links = nullptr;  // also nullptr unless the mount is a watched local directory
 
  private:
   struct Renewal {

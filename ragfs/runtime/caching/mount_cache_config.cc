@@ -74,6 +74,9 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
   if (services.local_root != nullptr && !settings.is_long_running) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
+  } else if (services.local_root != nullptr) {
+    // The backend owns the root, and outlives the cache that is in front of it.
+    config.probe_version = [root = services.local_root](PathView file) { return root->try_version_hash(file); };
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   if (mount.excludes_upstream && services.object_locks != nullptr)

@@ -1,0 +1,51 @@
+#include "ragfs/cache/coherence/hard_link_check.h"
+
+#include <string>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/format/envelope.h"
+#include "ragfs/cache/format/listing_codec.h"
+
+namespace ragfs {
+namespace {
+
+// A larger listing is read again instead, which costs about as much as comparing its files. Unlike the comparison, that
+// does not delay a stat() of one file or an event loop.
+constexpr size_t kMaxComparedEntries = 256;
+
+}  // namespace
+
+bool HardLinkCheck::is_recent(PathView path, std::string_view object, int64_t filled_at_ns) {
+  if (!clock_.has_age(filled_at_ns, kNsPerSec)) return true;
+  // Read the clock before the disk, so that the result is not used for longer than one second after the comparison.
+  const auto second = static_cast<uint64_t>(clock_.monotonic_ns() / kNsPerSec);
+  const uint64_t entry = hash64(path.text(), static_cast<uint64_t>(filled_at_ns));
+  const auto tag = static_cast<uint32_t>(mix64(entry + second)) | 1U;  // an unused slot is 0
+  std::atomic<uint32_t>& slot = matched_[entry % kSlots];
+  if (slot.load(std::memory_order_relaxed) == tag) return true;
+  if (!matches_disk(path, object)) return false;
+  slot.store(tag, std::memory_order_relaxed);
+  return true;
+}
+
+bool HardLinkCheck::matches_disk(PathView path, std::string_view object) const {
+  const std::optional<DecodedEnvelope> entry = decode_envelope(object, false);
+  if (!entry) return false;
+  if (entry->info.kind == ObjectKind::file) return probe_(path) == hash64(entry->info.version);
+
+  const std::optional<ListingView> listing = ListingView::parse(entry->payload);
+  if (!listing || listing->size() > kMaxComparedEntries) return false;
+  std::string text(path.is_root() ? "" : path.text());
+  text += '/';
+  const size_t directory_bytes = text.size();
+  for (size_t i = 0; i < listing->size(); ++i) {
+    const PackedEntry file = listing->packed_entry(i);
+    if (file.kind != FileKind::file) continue;
+    text.resize(directory_bytes);
+    text += file.name;
+    if (!PathView::is_normal(text) || probe_(PathView::from_normal(text)) != file.version_hash) return false;
+  }
+  return true;
+}
+
+}  // namespace ragfs
