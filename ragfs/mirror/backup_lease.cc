@@ -68,6 +68,8 @@ Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& re
 
   RAGFS_ASSIGN_OR_RETURN(const std::optional<uint64_t> primary_id, trees_.primary.read_id(trees_.ctx));
   if (primary_id != header.primary_id) return Standing::other_primary;
+  // A record of release 0.3 names the primary, but has no backup ID. pair() adds one, and keeps the ownership rules.
+  if (header.backup_id == 0) return Standing::unpaired;
   return pairings.generation(header.backup_id) < header.generation ? Standing::rolled_back : Standing::current;
 }
 

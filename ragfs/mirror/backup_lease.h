@@ -82,7 +82,7 @@ class BackupLease {
   enum class State : uint8_t { not_acquired, acquired, generation_raised };  // never goes back to an earlier value
   enum class Standing : uint8_t {
     current,
-    unpaired,  // a new backup, or a backup that only OpenViking's own module has written
+    unpaired,  // a new backup, or a backup that only release 0.3 or OpenViking's own module has written
     // The primary has used a backup of this name before, but the backup's storage has no ownership record.
     other_storage,
     other_primary,  // the backup's ownership record names another primary

@@ -10,8 +10,14 @@ namespace ragfs {
 namespace {
 
 constexpr std::string_view kOwnershipFormat = "ragfs-mirror 2";
+// Release 0.3 wrote this version. Its rules are the same, but its header has only the primary's ID.
+constexpr std::string_view kFirstOwnershipFormat = "ragfs-mirror 1";
 
-Result<BackupHeader> decode_backup_header(const std::vector<uint64_t>& numbers) {
+Result<BackupHeader> decode_backup_header(const std::vector<uint64_t>& numbers, std::string_view format) {
+  if (format == kFirstOwnershipFormat) {
+    if (numbers.size() != 1) return fail_damaged_record();
+    return BackupHeader{.primary_id = numbers[0]};
+  }
   if (numbers.size() != 7) return fail_damaged_record();
   if (numbers[3] > static_cast<uint64_t>(BackupRole::promoted)) return fail_damaged_record();
   return BackupHeader{.primary_id = numbers[0],
@@ -34,9 +40,10 @@ std::string OwnershipRecord::encode() const {
 }
 
 Result<OwnershipRecord> OwnershipRecord::decode(std::string_view bytes) {
-  RAGFS_ASSIGN_OR_RETURN(const auto file, RecordFile::decode(bytes, kOwnershipFormat));
+  const std::string_view format = bytes.starts_with(kFirstOwnershipFormat) ? kFirstOwnershipFormat : kOwnershipFormat;
+  RAGFS_ASSIGN_OR_RETURN(const auto file, RecordFile::decode(bytes, format));
   OwnershipRecord record;
-  RAGFS_ASSIGN_OR_RETURN(record.header, decode_backup_header(file.numbers));
+  RAGFS_ASSIGN_OR_RETURN(record.header, decode_backup_header(file.numbers, format));
   for (const std::string_view rule : file.texts) {
     if (!rule.starts_with('+') && !rule.starts_with('-')) return fail_damaged_record();
     RAGFS_ASSIGN_OR_RETURN(const Path path, decode_path(rule.substr(1)));

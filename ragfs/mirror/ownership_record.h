@@ -29,7 +29,7 @@ struct BackupHeader {
   // The random ID of the backup's primary. It is 0 if the backup has no ownership record, or has itself become a
   // primary.
   uint64_t primary_id = 0;
-  uint64_t backup_id = 0;  // the backup's own random ID; 0 if primary_id is 0
+  uint64_t backup_id = 0;  // the backup's own random ID; 0 if primary_id is 0, and in a record of release 0.3
   // A counter that the primary stores too. A lower value in the primary reveals that the primary was rolled back.
   uint64_t generation = 0;
   BackupRole role = BackupRole::backup;

@@ -43,8 +43,8 @@ void decode(std::string_view bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   decode(bytes);
-  const std::pair<const char*, int> formats[] = {
-      {"mirror 2", 7}, {"attributes 1", 2}, {"pairings 1", 3}, {"removal 1", 2}, {"calendar 1", 0}};
+  const std::pair<const char*, int> formats[] = {{"mirror 1", 1},   {"mirror 2", 7},  {"attributes 1", 2},
+                                                 {"pairings 1", 3}, {"removal 1", 2}, {"calendar 1", 0}};
   for (const auto& [format, numbers] : formats) {  // with a valid header and checksum
     std::string header = fmt::format("ragfs-{}", format);
     for (int i = 0; i < numbers; ++i) header += " 0000000000000001";

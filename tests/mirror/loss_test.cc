@@ -374,7 +374,7 @@ TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues_INTEGRATION) {
 TEST_F(MirrorLoss, LeavesABackupOfAnUnsupportedVersionUnchanged_INTEGRATION) {
   const RecordFile record{.numbers = {hash64("id\n")}, .texts = {"+/d"}};
   plant(root, {{"ragfs-mirror.id", "id\n"}, {"d/f", "new"}});
-  plant(backup, {{".ragfs-mirror.owned", record.encode("ragfs-mirror 1")}, {"d/f", "old"}, {"d/removed", "x"}});
+  plant(backup, {{".ragfs-mirror.owned", record.encode("ragfs-mirror 9")}, {"d/f", "old"}, {"d/removed", "x"}});
   EXPECT_TRUE(reports(*server(), "has an unsupported version"));
   EXPECT_EQ(host_read(backup / "d/f"), "old");
   EXPECT_EQ(host_read(backup / "d/removed"), "x");

@@ -189,6 +189,8 @@ Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx) {
   Endpoint& endpoint = bucket.endpoint();
   const std::string& base = endpoint.key_base;
   const auto is_rejected = [](const auto& result) { return !result && result.error().code == ErrorCode::invalid_path; };
+  // Release 0.2 removed the leading slash from a prefix, so the search without the slash finds the data that it stored.
+  // That search must stay, or such a mount would look empty.
   for (const std::string& prefix : {base, base.substr(std::min(base.find_first_not_of('/'), base.size()))}) {
     const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
     if (found && !found->empty()) return found->front().key.starts_with(base);
