@@ -1,4 +1,4 @@
-"""Builds the `ragfs` program and the Python module of the previous release from the Git history."""
+"""Builds the `ragfs` program and the Python module of a release from the Git history."""
 
 import shutil
 import subprocess
@@ -8,23 +8,26 @@ from harness.support import JOBS, ROOT, build_lock, run
 
 VERSION = "0.7.0"
 COMMIT = "ae4f98f4c38bf042b32f67761f91f7a70814d61c"
-UNUSED_FEATURES = ("CONSOLE", "GIT")
 
 
 def build_previous_release() -> Path:
+    return build_release(VERSION, COMMIT)
+
+
+def build_release(version: str, commit: str) -> Path:
     """Returns the program; the module is in the same folder. The first call compiles both for several minutes."""
-    folder = ROOT / "build" / f"ragfs-{VERSION}"
+    folder = ROOT / "build" / f"ragfs-{version}"
     program, source = folder / "ragfs", folder / "source"
     with build_lock(folder.name):
         if program.exists():
             return program
-        if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=ROOT, check=False).returncode != 0:
+        if subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, check=False).returncode != 0:
             raise RuntimeError(
-                f"cannot build RAGFS {VERSION}: commit {COMMIT} is not in {ROOT}. "
+                f"cannot build RAGFS {version}: commit {commit} is not in {ROOT}. "
                 "Use a full Git clone; in a shallow clone, run `git fetch --unshallow`."
             )
         source.mkdir(parents=True, exist_ok=True)
-        run(["git", "archive", "--output", source / "source.tar", COMMIT], cwd=ROOT)
+        run(["git", "archive", "--output", source / "source.tar", commit], cwd=ROOT)
         run(["tar", "-xf", "source.tar"], cwd=source)
         run(
             [
@@ -37,7 +40,7 @@ def build_previous_release() -> Path:
                 "-DCMAKE_CXX_FLAGS=-O0 -DNDEBUG -w",
                 "-DCMAKE_UNITY_BUILD_BATCH_SIZE=0",
                 "-DCMAKE_INTERPROCEDURAL_OPTIMIZATION=OFF",
-                *(f"-DRAGFS_WITH_{name}=OFF" for name in UNUSED_FEATURES),
+                "-DRAGFS_WITH_CONSOLE=OFF",
             ],
             cwd=source,
         )

@@ -22,7 +22,7 @@ def matching(*endings: str) -> list[str]:
 
 
 def text_files() -> list[str]:
-    return [name for name in files() if not name.endswith((".zst", ".png", ".bin"))]
+    return [name for name in files() if not name.endswith((".zst", ".xz", ".png", ".bin"))]
 
 
 @cache
