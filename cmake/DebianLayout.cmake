@@ -9,7 +9,10 @@ set(source ${CPACK_RAGFS_SOURCE_DIR})
 # These plugins need SDKs that Debian does not package.
 file(REMOVE_RECURSE ${plugins}/yuanrong ${plugins}/libragfs_engine_yuanrong.so ${plugins}/libragfs_engine_mooncake.so)
 
-file(COPY ${share}/ragfs/ragfs.yaml DESTINATION ${stage}/etc/ragfs)
+# The package's service uses the token that postinst generates.
+file(READ ${share}/ragfs/ragfs.yaml config)
+string(REPLACE "# tokens_file:" "tokens_file:" config "${config}")
+file(WRITE ${stage}/etc/ragfs/ragfs.yaml "${config}")
 file(RENAME ${share}/zsh/site-functions ${share}/zsh/vendor-completions)
 configure_file(${source}/deploy/debian/lintian-overrides ${share}/lintian/overrides/ragfs COPYONLY)
 

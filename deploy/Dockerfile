@@ -14,10 +14,12 @@ FROM debian:${DEBIAN_RELEASE}-slim
 # A fixed ID keeps the files in a volume accessible to later images.
 RUN groupadd --gid 10001 ragfs \
  && useradd --uid 10001 --gid ragfs --home-dir /var/lib/ragfs --no-create-home --shell /usr/sbin/nologin ragfs
+# The package's token would be the same in every container, so the image has the configuration without tokens.
 RUN --mount=from=build,source=/source/build/packages,target=/packages \
     apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends /packages/*.deb ca-certificates curl \
- && rm -rf /var/lib/apt/lists/*
+ && cp /usr/share/ragfs/ragfs.yaml /etc/ragfs/ragfs.yaml \
+ && rm -rf /etc/ragfs/tokens /var/lib/apt/lists/*
 # The container may run with any user ID, as on OpenShift. A new volume inherits this mode.
 RUN rmdir /var/lib/ragfs/data && chmod 1777 /var/lib/ragfs
 COPY --chmod=755 deploy/entrypoint.sh /entrypoint.sh

@@ -7,6 +7,6 @@ storage:
       provider: embedded
       state_dir: /var/lib/ragfs/state
 server:
-  # Without tokens, every user of this machine can read and change the files. Other addresses require tokens and TLS.
+  # Without tokens, the server answers only its own user and root. Other addresses require tokens and TLS.
   address: 127.0.0.1:8080
   # tokens_file: /etc/ragfs/tokens

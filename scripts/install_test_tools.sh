@@ -23,7 +23,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly SERVERS=(actionlint=1.7.12 minio-server=2025.01.20 seaweedfs=4.18 valkey-server=9.1.0)
 readonly CRATES=(fsx@0.3.2 pjdfstest@0.2.2)
-readonly GUEST_MODULES=(virtio_pci 9pnet_virtio 9p crc32_generic dummy rdma_rxe)
+readonly GUEST_MODULES=(virtio_pci 9pnet_virtio 9p crc32_generic dummy rdma_rxe tcp_diag)
 readonly PYTHON=/usr/bin/python3
 
 die() {

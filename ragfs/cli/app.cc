@@ -270,7 +270,8 @@ class CommandLine {
         // An unset shell variable must not start a server without authentication.
         ->check(check_not_empty);
     serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
-    serve->add_flag("--insecure", serve_.insecure, "allow a non-loopback address without tokens or TLS");
+    serve->add_flag("--insecure", serve_.insecure,
+                    "without tokens, admit every user; also allow a non-loopback address without tokens or TLS");
     auto* doctor = add_command(
         app_, "doctor", "check configuration, backends, provider and running processes",
         "examples:\n  ragfs -c ragfs.yaml doctor\n  ragfs doctor --config ~/.openviking/ov.conf\n"

@@ -60,7 +60,8 @@ const Section& server_fields() {
         field("address", &ServerConfig::address)
             .help("HOST:PORT to listen on; port 0: any free port. A non-loopback address requires tokens and TLS.")
             .not_empty(),
-        field("insecure", &ServerConfig::insecure).help("Allow a non-loopback address without tokens or TLS."),
+        field("insecure", &ServerConfig::insecure)
+            .help("Without tokens, admit every user; also allow a non-loopback address without tokens or TLS."),
         field("read_only", &ServerConfig::read_only)
             .is_reloadable()
             .help("Reject every request that changes files, queues, mounts or the cache, regardless of its token."),

@@ -14,6 +14,7 @@
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/server/http/connection.h"
 #include "ragfs/server/http/handshakes.h"
+#include "ragfs/server/http/socket_owner.h"
 
 namespace ragfs::server {
 
@@ -140,6 +141,14 @@ Result<void> HttpServer::Impl::listen(bool accepts) {
                 fmt::format("server.address: {}: {}{}", config.address, ec.message(),
                             in_use ? "; choose another port, or 0 for any free port" : ""),
                 ec.value());
+  }
+  if (accepts && dispatcher->admits_only_own_user()) {
+    if (const Result<void> checked = check_peer_users(acceptor->native_handle()); !checked) {
+      return fail(ErrorCode::config,
+                  fmt::format("this system does not tell which user a client runs as ({}); configure tokens "
+                              "(server.tokens_file), or pass --insecure to admit every local user",
+                              checked.error().text()));
+    }
   }
   retry_timer = std::make_unique<asio::steady_timer>(io);
   periodic_timer = std::make_unique<asio::steady_timer>(io);

@@ -33,6 +33,7 @@ def check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path) -> None
     first = start()
     podman("exec", first, *CURL, "--request", "PUT", "--data-binary", "kept", NOTE)
     assert podman("exec", first, "stat", "--format=%u", "/var/lib/ragfs/data/note.md") == str(USER)
+    assert podman("exec", first, "ls", "/etc/ragfs") == "ragfs.yaml", "the package's token must not be in the image"
     unwanted = "cc c++ gcc g++ clang /usr/lib/systemd/systemd"
     assert podman("exec", first, "sh", "-c", f"for name in {unwanted}; do command -v $name || true; done") == ""
     assert podman.stop(first) == 0

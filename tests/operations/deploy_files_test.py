@@ -103,6 +103,26 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
         assert wait_until(every_query_has_data), empty
 
 
+def test_package_generates_one_private_token(tmp_path):
+    script = (
+        (DEPLOY / "debian/postinst")
+        .read_text()
+        .replace("ragfs -g ragfs", "root -g root")
+        .replace("-g ragfs", "-g root")
+    )
+    script = re.sub(r"/(etc|var/lib|run)/", f"{tmp_path}/\\1/", script)
+    stubs = "alias systemd-sysusers=true deb-systemd-helper=true\n"
+    tokens = tmp_path / "etc/ragfs/tokens"
+    tokens.parent.mkdir(parents=True)
+    run(["sh", "-c", stubs + script, "postinst", "configure"])
+    first = tokens.read_text()
+    run(["sh", "-c", stubs + script, "postinst", "configure", "0.7.0"])
+    assert tokens.read_text() == first and tokens.stat().st_mode & 0o777 == 0o640
+    with Server({"tokens_file": tokens}) as server:
+        assert server.request("GET", "/api/v1/directories?path=/")[0] == 401
+        server.succeed("PUT", "/api/v1/files?path=/local/f", b"x", {"Authorization": f"Bearer {first.split()[0]}"})
+
+
 def test_service_is_valid_and_hardened(tmp_path):
     text = (DEPLOY / "ragfs.service").read_text()
     unit = tmp_path / "ragfs.service"

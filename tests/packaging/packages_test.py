@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.skipif(os.getuid
 
 CURL = "curl --fail --silent --show-error"
 FILE_URL = "'http://127.0.0.1:8080/api/v1/files?path=/note.md'"
+WITH_TOKEN = '--oauth2-bearer "$(sudo cut -d " " -f 1 /etc/ragfs/tokens)"'
 USE_MODULE = """
 import asyncio, ragfs_asyncio.openviking, ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "demo"})
@@ -72,7 +73,7 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
 
     def read_note() -> str:
         system.wait_for(f"{CURL} http://127.0.0.1:8080/ready")
-        return system.sh(f"{CURL} {FILE_URL}", "me")
+        return system.sh(f"{CURL} {WITH_TOKEN} {FILE_URL}", "me")
 
     with system.started("--boot"):
         system.wait_for("systemctl is-active multi-user.target")
@@ -84,7 +85,10 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
         system.sh(enable, "me")
         assert "status" in json.loads(system.sh(request_health, "me"))
         system.wait_for(f"{CURL} http://127.0.0.1:8080/ready")
-        system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
+        assert system.sh(f"curl --silent --output /dev/null --write-out '%{{http_code}}' {FILE_URL}", "me") == "401"
+        assert system.sh("stat -c %U:%G:%a /etc/ragfs/tokens") == "root:ragfs:640\n"
+        tokens = system.sh("cat /etc/ragfs/tokens")
+        system.sh(f"{CURL} {WITH_TOKEN} --request PUT --data-binary kept {FILE_URL}", "me")
         assert read_note() == "kept"
         pid = service("MainPID")
         assert system.sh(f"stat -c %U /proc/{pid}/status /var/lib/ragfs/data/note.md") == "ragfs\nragfs\n"
@@ -94,6 +98,7 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
 
         system.sh("dpkg --force-confold --install /packages/next.deb")
         assert service("MainPID") not in (pid, "0") and read_note() == "kept"
+        assert system.sh("cat /etc/ragfs/tokens") == tokens
         assert system.sh("tail -n 1 /etc/ragfs/ragfs.yaml") == "# edited\n"
 
         system.sh(f"{APT} remove ragfs; test ! -e /usr/bin/ragfs")
@@ -106,7 +111,11 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
 
         system.sh(f"echo key > /etc/ragfs/key; {APT} purge ragfs")
         assert service("ActiveState") == "inactive"
-        assert system.sh("find /etc /usr /var/log -path '*ragfs*'").split() == ["/etc/ragfs", "/etc/ragfs/key"]
+        assert system.sh("find /etc /usr /var/log -path '*ragfs*' | sort").split() == [
+            "/etc/ragfs",
+            "/etc/ragfs/key",
+            "/etc/ragfs/tokens",
+        ]
         assert system.sh("stat -c %U /var/lib/ragfs/data/note.md; cat /var/lib/ragfs/data/note.md") == "ragfs\nkept"
 
 

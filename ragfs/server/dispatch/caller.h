@@ -37,7 +37,7 @@ struct Caller {
   size_t max_handles = 0;  // this token's share of the server's open file handles; set by the Dispatcher
 
   // Whether replies may contain host paths, server addresses and backend error messages. This requires a token: a
-  // server without tokens gives every caller all scopes.
+  // server without tokens gives all scopes to every caller that it admits.
   bool sees_host_details() const { return id != 0 && (scopes.admin || scopes.metrics); }
 };
 

@@ -133,7 +133,7 @@ Caller Dispatcher::authenticate(const HttpRequest& request) const {
   Caller caller;
   const auto tokens = tokens_.pin();
   if (!has_tokens_) {
-    caller.scopes = {.read = true, .write = true, .admin = true, .metrics = true};
+    if (!request.is_from_other_user) caller.scopes = {.read = true, .write = true, .admin = true, .metrics = true};
   } else if (const Caller* known = tokens->find(bearer_token(request))) {
     caller = *known;
   }
@@ -144,7 +144,13 @@ Caller Dispatcher::authenticate(const HttpRequest& request) const {
   return caller;
 }
 
-std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access access, std::string_view method) const {
+std::optional<HttpResponse> Dispatcher::authorize(const HttpRequest& request, const Caller& caller, Access access,
+                                                  std::string_view method) const {
+  if (access != Access::open && request.is_from_other_user) {
+    return forbid(
+        "a server without tokens answers only its own user and root; to admit other users, give it tokens "
+        "(server.tokens_file)");
+  }
   // ID 0 means that the request has no valid token.
   if (access != Access::open && caller.id == 0 && has_tokens_) {
     services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
@@ -176,7 +182,7 @@ Admission Dispatcher::admit(const HttpRequest& request) const {
   admission.caller = authenticate(request);
   if (match.route == nullptr) {
     // Do not reveal to an unauthenticated caller which routes exist.
-    admission.rejection = authorize(admission.caller, Access::token, request.method);
+    admission.rejection = authorize(request, admission.caller, Access::token, request.method);
     if (admission.rejection) return admission;
     if (match.allowed.empty()) {
       admission.rejection = error_reply(404, "not_found", "unknown operation: no such route");
@@ -187,7 +193,7 @@ Admission Dispatcher::admit(const HttpRequest& request) const {
     admission.rejection->headers.emplace_back("Allow", fmt::format("{}", fmt::join(match.allowed, ", ")));
     return admission;
   }
-  admission.rejection = authorize(admission.caller, admission.route->access, admission.route->method);
+  admission.rejection = authorize(request, admission.caller, admission.route->access, admission.route->method);
   const bool is_public = admission.route->access == Access::open;
   if (!admission.rejection && services_.draining && !is_public) {
     admission.rejection = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
@@ -245,7 +251,7 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
     Caller caller = admission.caller;
     if (services_.live.read_only) {
       const Route& route = *admission.route;
-      if (auto rejection = authorize(admission.caller, route.access, route.method)) return *std::move(rejection);
+      if (auto rejection = authorize(request, caller, route.access, route.method)) return *std::move(rejection);
       caller.scopes.write = false;  // for reads that change something, such as a dequeue
     }
     Call call = make_call(admission, caller, request);

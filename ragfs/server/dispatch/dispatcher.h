@@ -1,7 +1,8 @@
 // Dispatcher: routes a request, authenticates and authorizes its caller, and redacts errors in the reply.
 //
-// A server without tokens is reachable from every page in a local browser. It therefore rejects requests that name
-// another host (DNS rebinding) or come from another origin. SECURITY.md states the threat model.
+// A server without tokens admits only its own user and root, but every page in their browsers can reach it. It
+// therefore rejects requests that name another host (DNS rebinding) or come from another origin. SECURITY.md states the
+// threat model.
 // Thread-safety: all methods may be called from any thread, but replace_tokens() from only one at a time.
 #pragma once
 
@@ -53,6 +54,9 @@ class Dispatcher {
   // see TokenSet::inherit_ids().
   std::vector<size_t> replace_tokens(TokenSet tokens);
 
+  // Whether the caller of admit() must set HttpRequest::is_from_other_user.
+  bool admits_only_own_user() const { return !has_tokens_ && !services_.config.insecure; }
+
   const Router& router() const { return router_; }
 
  private:
@@ -61,7 +65,8 @@ class Dispatcher {
   // check_origin() and authorize() return the rejection, or nothing if the request may proceed.
   std::optional<HttpResponse> check_origin(const HttpRequest& request) const;
   Caller authenticate(const HttpRequest& request) const;
-  std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
+  std::optional<HttpResponse> authorize(const HttpRequest& request, const Caller& caller, Access access,
+                                        std::string_view method) const;
   HttpResponse forbid(std::string_view reason) const;
 
   Services& services_;

@@ -1,6 +1,7 @@
 #include "ragfs/server/http/connection.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <boost/asio/async_result.hpp>
 #include <boost/asio/co_spawn.hpp>
@@ -151,7 +152,18 @@ void Connection::close() {
   if (source_ != nullptr) source_->abandon();
 }
 
+bool Connection::has_own_user() {
+  const Result<uid_t> user = transport_.user();
+  if (!user && user.error().code != ErrorCode::not_found) {
+    services_.error_log->write_rate_limited(LogLevel::error,
+                                            "action=request_failed status=403 error=" +
+                                                log_value("cannot identify the client's user: " + user.error().text()));
+  }
+  return user && (*user == 0 || *user == ::geteuid());
+}
+
 Connection::Awaitable<void> Connection::run() {
+  is_from_other_user_ = dispatcher_.admits_only_own_user() && !has_own_user();
   enter(Phase::handshake, kHeaderTimeoutMs);
   const boost::system::error_code error = co_await transport_.handshake();
   if (error) co_return;
@@ -335,6 +347,7 @@ void Connection::begin_request() {
 
 void Connection::admit(Admission& admission) {
   if (parser_->error() != nullptr) return;
+  parser_->request().is_from_other_user = is_from_other_user_;
   admission = dispatcher_.admit(parser_->request());
   if (admission.rejection) return;
   // ConnectionTable counts the connection towards this caller. An open route does not prove who the caller is.

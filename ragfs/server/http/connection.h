@@ -57,6 +57,8 @@ class Connection {
   Awaitable<void> run();
   // Serves one request. Returns false if the connection must be closed.
   Awaitable<bool> serve_one();
+  // Whether the kernel confirms that the client runs as the server's user or as root.
+  bool has_own_user();
   void begin_request();
   // Fills `admission` from the header, unless that is malformed.
   void admit(Admission& admission);
@@ -126,7 +128,8 @@ class Connection {
   JobClass job_class_;
   Cancellation cancellation_;  // read by the worker that executes the request
   size_t caller_id_ = 0;
-  std::string body_error_;  // why `source_` could not produce the rest of the response; "" = no error
+  std::string body_error_;           // why `source_` could not produce the rest of the response; "" = no error
+  bool is_from_other_user_ = false;  // see HttpRequest
   bool closed_ = false;
 };
 

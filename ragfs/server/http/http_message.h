@@ -29,6 +29,8 @@ struct HttpRequest {
   uint64_t content_length = 0;  // 0 if the header is absent
   // The client sent `Expect: 100-continue` and waits for an interim response before it sends the body.
   bool expects_continue = false;
+  // The server has no tokens and admits only its own user and root, and the client is not known to be one of them.
+  bool is_from_other_user = false;
 
   uint64_t body_bytes() const { return body.size() + (spool ? spool->size() : 0); }
   // Returns the value of the first header with this name, or nullptr.

@@ -12,6 +12,8 @@
 #include <string>
 #include <string_view>
 
+#include "ragfs/server/http/socket_owner.h"
+
 namespace ragfs::server {
 
 class Transport {
@@ -33,6 +35,8 @@ class Transport {
   bool peer_closed();
   // The IP address of the peer, without the port; "" if it is unknown.
   std::string remote() const { return remote_; }
+  // The local user who owns the client's socket. Errors: those of peer_user().
+  Result<uid_t> user() { return peer_user(socket_.native_handle()); }
 
  private:
   boost::asio::ip::tcp::socket socket_;
