@@ -11,6 +11,7 @@
 
 #include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/cli/openviking_locks.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -142,7 +143,9 @@ Result<Instance*> Session::instance(const std::function<void(Config&)>& prepare)
   if (!config.is_long_running && !config.cache.prefetch.enabled) config.cache.prefetch.enabled = false;
   config.cache.waits_for_engine = waits_for_engine_;
   if (prepare) prepare(config);
-  RAGFS_ASSIGN_OR_RETURN(instance_, Instance::open(config, mirror_start_));
+  // A configuration file can choose its path locks, but --root cannot.
+  const auto foreign_locks = options_.root.empty() ? nullptr : openviking_locks(config);
+  RAGFS_ASSIGN_OR_RETURN(instance_, Instance::open(config, mirror_start_, foreign_locks));
   return instance_.get();
 }
 

@@ -1,6 +1,9 @@
 #include "ragfs/locks/path_lock_file_system.h"
 
 #include <algorithm>
+#include <map>
+#include <optional>
+#include <ranges>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -22,18 +25,75 @@ FlaggedResult<bool> unlocked_swap_result(Error error) {
   return std::unexpected(std::move(error));
 }
 
+// Removes the lock file inside `dir`. MountTable would refuse that. If the removal fails, the file expires.
+void remove_directory_lock(const MountTable& table, PathView dir) {
+  const Result<Mount> mount = table.mount_of(dir);
+  if (!mount) return;
+  const Result<Path> file = Path::join(dir.relative_to(mount->path), kDirectoryLock);
+  if (file) (void)mount->file_system->remove(Context(), *file);
+}
+
 }  // namespace
 
 PathLockFileSystem::PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks,
-                                       int64_t timeout_ms)
-    : FileSystemWrapper(table), table_(std::move(table)), locks_(std::move(locks)), timeout_ms_(timeout_ms) {}
+                                       int64_t timeout_ms, std::shared_ptr<ForeignLocks> foreign)
+    : FileSystemWrapper(table),
+      table_(std::move(table)),
+      locks_(std::move(locks)),
+      timeout_ms_(timeout_ms),
+      foreign_(std::move(foreign)) {}
 
-Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
-                                                  bool make_parents) {
+const ForeignTree* PathLockFileSystem::Guard::tree_of(PathView path) const {
+  const auto found = std::ranges::find_if(foreign, [&](const Foreign& held) { return path.is_within(held.tree.root); });
+  return found == foreign.end() ? nullptr : &found->tree;
+}
+
+bool PathLockFileSystem::has_lock_file(const Context& ctx, PathView path) const {
+  if (locks_->file_store() != nullptr) return true;
+  if (foreign_ == nullptr) return false;
+  const Result<std::optional<ForeignTree>> tree = foreign_->find(ctx, {path, PathLockKind::exact});
+  return !tree || tree->has_value();  // lock() reports the error
+}
+
+Result<PathLockFileSystem::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
+                                                           bool make_parents) {
   std::erase_if(requests, [&](const PathLockRequest& request) {
     const Result<Mount> mount = table_->mount_of(request.path);
     return !needs_automatic_lock(ctx, mount ? mount->file_system->traits() : traits(), request.path);
   });
+  // If a lock set has lock files, those would conflict with the foreign locks of the mutations under it.
+  const bool has_leased_files = !ctx.lease_ref.empty() && locks_->file_store() != nullptr;
+  if (foreign_ != nullptr && !has_leased_files) return lock_with_foreign(ctx, requests, make_parents);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, requests, make_parents));
+  return Guard{std::move(own)};
+}
+
+Result<PathLockFileSystem::Guard> PathLockFileSystem::lock_with_foreign(const Context& ctx,
+                                                                        std::span<const PathLockRequest> requests,
+                                                                        bool make_parents) {
+  std::vector<PathLockRequest> own_requests;
+  // By the root of the tree, so that all mutations lock the trees in the same order.
+  std::map<Path, std::pair<ForeignTree, std::vector<PathLockRequest>>> trees;
+  for (const PathLockRequest& request : requests) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ForeignTree> tree, foreign_->find(ctx, request));
+    // A second lock file for the same path would conflict with the first.
+    if (!tree || locks_->file_store() == nullptr) own_requests.push_back(request);
+    if (!tree) continue;
+    auto& [known, in_tree] = trees[tree->root];
+    known = *tree;
+    in_tree.push_back(request);
+  }
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, own_requests, make_parents));
+  Guard guard{std::move(own)};
+  for (const auto& [tree, in_tree] : trees | std::views::values) {
+    RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard held, hold_lock_files(ctx, in_tree, make_parents, &tree));
+    guard.foreign.push_back({tree, std::move(held)});
+  }
+  return guard;
+}
+
+Result<PathLocks::Guard> PathLockFileSystem::lock_own(const Context& ctx, std::span<const PathLockRequest> requests,
+                                                      bool make_parents) {
   if (requests.empty()) return PathLocks::Guard();
   if (ctx.lease_ref.empty()) {
     if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);
@@ -45,7 +105,7 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
 
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
                                                              std::span<const PathLockRequest> requests,
-                                                             bool make_parents) {
+                                                             bool make_parents, const ForeignTree* tree) {
   // A caller may be confined to the directory ctx.root, but the writes of lock files ignore that limit. So first stat()
   // each parent with the caller's context, which rejects a symlink that leads out of ctx.root.
   for (const PathLockRequest& request : requests) {
@@ -53,7 +113,8 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
     auto parent = inner_->stat(ctx, request.path.parent());
     if (!parent && parent.error().code != ErrorCode::not_found) return std::unexpected(std::move(parent.error()));
   }
-  Result<PathLocks::Guard> guard = locks_->hold(requests, timeout_ms_, make_parents);
+  Result<PathLocks::Guard> guard = tree != nullptr ? tree->hold(requests, timeout_ms_, make_parents)
+                                                   : locks_->hold(requests, timeout_ms_, make_parents);
   if (guard || guard.error().code != ErrorCode::not_found) return guard;
   // Locking has failed because a parent is missing or is a file. Report the caller's path, not the lock file's.
   for (const PathLockRequest& request : requests) {
@@ -64,27 +125,35 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
   return guard;
 }
 
+FlaggedResult<void> PathLockFileSystem::remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
+                                                      const VersionCondition& condition) {
+  const ForeignTree* const tree = guard.tree_of(path);
+  if (tree == nullptr) return locks_->remove(*inner_, guard.bound(ctx), path, recursive, condition);
+  RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree->translate(path));
+  return tree->locks->remove(*inner_, guard.bound(ctx), path, recursive, condition, locked_as.view());
+}
+
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
-  return inner_->create(guard.granted.bound(ctx), path);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  return inner_->create(guard.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
-  return locks_->remove(*inner_, guard.granted.bound(ctx), path, /*recursive=*/false, condition);
+  return remove_locked(ctx, guard, path, /*recursive=*/false, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path,
                                                    const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{path, PathLockKind::subtree}}));
-  return locks_->remove(*inner_, guard.granted.bound(ctx), path, /*recursive=*/true, condition);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{path, PathLockKind::subtree}}));
+  return remove_locked(ctx, guard, path, /*recursive=*/true, condition);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag, const WriteOptions& options) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
-  return inner_->write(guard.granted.bound(ctx), path, data, offset, flag, options);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  return inner_->write(guard.bound(ctx), path, data, offset, flag, options);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -95,42 +164,42 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
-  Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
-  if (guard) return inner_->write_many(guard->granted.bound(ctx), items);
+  Result<Guard> guard = lock(ctx, std::move(requests));
+  if (guard) return inner_->write_many(guard->bound(ctx), items);
   // FileSystem::write_many() calls this class's write() for each item, so each item is locked and fails separately.
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
 
 Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
                                                    WriteFlag flag, const WriteOptions& options) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
-  return inner_->write_from(guard.granted.bound(ctx), path, source, flag, options);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  return inner_->write_from(guard.bound(ctx), path, source, flag, options);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement,
                                                           const VersionCondition& condition) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  Result<Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_write(guard->granted.bound(ctx), path, expected, replacement, condition);
+  return inner_->compare_and_write(guard->bound(ctx), path, expected, replacement, condition);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
                                                            const VersionCondition& condition) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  Result<Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_remove(guard->granted.bound(ctx), path, expected, condition);
+  return inner_->compare_and_remove(guard->bound(ctx), path, expected, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
                                                  const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
-  return inner_->truncate(guard.granted.bound(ctx), path, size, condition);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  return inner_->truncate(guard.bound(ctx), path, size, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
-  return inner_->touch(guard.granted.bound(ctx), path);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  return inner_->touch(guard.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to,
@@ -140,22 +209,31 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
     const Result<FileInfo> source = stat_for_lock(*inner_, ctx, from);
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{from, kind}, {to, PathLockKind::exact}}));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{from, kind}, {to, PathLockKind::exact}}));
   // The rename also moves the lock files inside `from`. While `removal` exists, their locks stay valid but are not
   // renewed, because a renewal could recreate a lock file at its old path.
-  RAGFS_ASSIGN_OR_RETURN(auto removal, locks_->begin_removal(from));
-  FlaggedResult<void> renamed = inner_->rename(guard.granted.bound(ctx), from, to, condition);
-  if (renamed) removal.renamed_to(to);  // deletes the moved lock files
+  const ForeignTree own{.locks = locks_};
+  const ForeignTree& tree = guard.tree_of(from) != nullptr ? *guard.tree_of(from) : own;
+  RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree.translate(from));
+  RAGFS_ASSIGN_OR_RETURN(auto removal, tree.locks->begin_removal(locked_as));
+  FlaggedResult<void> renamed = inner_->rename(guard.bound(ctx), from, to, condition);
+  if (!renamed) return renamed;
+  // Delete the moved lock files. One that has left a foreign tree is out of the reach of that tree's locks.
+  if (to.is_within(tree.root)) {
+    if (const Result<Path> target = tree.translate(to)) removal.renamed_to(*target);
+  } else if (kind == PathLockKind::subtree) {
+    remove_directory_lock(*table_, to);
+  }
   return renamed;
 }
 
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}}));
-  return inner_->replace(guard.granted.bound(ctx), from, to);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}}));
+  return inner_->replace(guard.bound(ctx), from, to);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  if (locks_->file_store() != nullptr) {
+  if (std::ranges::any_of(items, [&](const CopyItem& item) { return has_lock_file(ctx, item.to); })) {
     // Locking a target creates its parent directories, which must not happen for a copy that will fail. Unless every
     // source is a file, copy the items one at a time, so that copy() checks each source first.
     std::vector<PathView> sources;
@@ -166,8 +244,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
-  Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
-  if (guard) return inner_->copy_many(guard->granted.bound(ctx), items);
+  Result<Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
+  if (guard) return inner_->copy_many(guard->bound(ctx), items);
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
   return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
 }
@@ -175,12 +253,12 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   // Check the source before taking the lock. Creating the lock file also creates the parent directories of the target,
   // and a copy that fails must not leave those directories behind.
-  if (locks_->file_store() != nullptr) {
+  if (has_lock_file(ctx, to)) {
     RAGFS_ASSIGN_OR_RETURN(auto source, stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from));
     if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true));
-  return inner_->copy(guard.granted.bound(ctx), from, to);
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true));
+  return inner_->copy(guard.bound(ctx), from, to);
 }
 
 }  // namespace ragfs

@@ -18,14 +18,16 @@
 
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/mount_table.h"
+#include "ragfs/locks/foreign_locks.h"
 #include "ragfs/locks/path_locks.h"
 
 namespace ragfs {
 
 class PathLockFileSystem final : public FileSystemWrapper {
  public:
-  // `timeout_ms` is the maximum wait for a lock; 0 = a single attempt.
-  PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0);
+  // `timeout_ms` is the maximum wait for a lock; 0 = a single attempt. `foreign` may be nullptr.
+  PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0,
+                     std::shared_ptr<ForeignLocks> foreign = nullptr);
 
   // The following mutations return the errors of the inner file system, and also those of taking or checking their path
   // locks (PathLocks::hold() and PathLocks::check_covers()).
@@ -51,21 +53,45 @@ class PathLockFileSystem final : public FileSystemWrapper {
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
  private:
+  // The locks of one mutation.
+  struct Guard {
+    struct Foreign {
+      ForeignTree tree;
+      PathLocks::Guard guard;
+    };
+    // As LockManager::Hold::bound().
+    const Context& bound(const Context& ctx) {
+      return (foreign.empty() ? own : foreign.front().guard).granted.bound(ctx);
+    }
+    // Returns the tree of another program in which `path` is locked, or nullptr.
+    const ForeignTree* tree_of(PathView path) const;
+
+    PathLocks::Guard own;
+    std::vector<Foreign> foreign = {};
+  };
+
   // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed. `make_parents` creates the missing
   // parent directories of the lock files. Only copies set it, because a copy creates the parents of its target.
-  Result<PathLocks::Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
-  Result<PathLocks::Guard> lock_exact(const Context& ctx, PathView path) {
-    return lock(ctx, {{path, PathLockKind::exact}});
-  }
-  // Takes the locks with PathLocks::hold() when they are kept in lock files. First rejects a path whose parent leads
-  // out of the caller's root directory (ctx.root) through a symlink. If a parent is missing or is a file, the error
-  // names the caller's path instead of the lock file.
+  Result<Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
+  Result<Guard> lock_exact(const Context& ctx, PathView path) { return lock(ctx, {{path, PathLockKind::exact}}); }
+  // The part of lock() that uses this instance's own PathLocks.
+  Result<PathLocks::Guard> lock_own(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
+  Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
+  // Removes `path`, which `guard` has locked.
+  FlaggedResult<void> remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
+                                    const VersionCondition& condition);
+  // Whether the lock of `path` is, or may be, a lock file.
+  bool has_lock_file(const Context& ctx, PathView path) const;
+  // Takes the locks with PathLocks::hold() when they are kept in lock files, those of `tree` if it is set. First
+  // rejects a path whose parent leads out of the caller's root directory (ctx.root) through a symlink. If a parent is
+  // missing or is a file, the error names the caller's path instead of the lock file.
   Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
-                                           bool make_parents);
+                                           bool make_parents, const ForeignTree* tree = nullptr);
 
   const std::shared_ptr<MountTable> table_;  // the same object as inner_
   const std::shared_ptr<PathLocks> locks_;
   const int64_t timeout_ms_;
+  const std::shared_ptr<ForeignLocks> foreign_;  // may be nullptr
 };
 
 }  // namespace ragfs

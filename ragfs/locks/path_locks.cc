@@ -88,8 +88,8 @@ Result<FileLockStore::Removal> PathLocks::begin_removal(PathView path) {
 }
 
 FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
-                                      const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(auto removal, begin_removal(path));
+                                      const VersionCondition& condition, std::optional<PathView> locked_as) {
+  RAGFS_ASSIGN_OR_RETURN(auto removal, begin_removal(locked_as.value_or(path)));
   FlaggedResult<void> removed = recursive ? tree.remove_all(ctx, path, condition) : tree.remove(ctx, path, condition);
   if (removed && recursive) removal.removed();
   if (recursive) return removed;

@@ -14,6 +14,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string_view>
 
@@ -68,8 +69,9 @@ class PathLocks {
   Result<LockManager::Hold> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
+  // `locked_as` is the path under which this object has locked `path`, if that is another one (foreign_locks.h).
   FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
-                             const VersionCondition& condition = {});
+                             const VersionCondition& condition = {}, std::optional<PathView> locked_as = {});
   // Call this before removing or renaming a locked path, and keep the result until that operation ends. A directory may
   // contain lock files of this process. The result keeps their locks valid, and suspends their renewal, which could
   // recreate the files. It does nothing unless the path locks are kept in lock files.

@@ -38,7 +38,8 @@ std::unexpected<Error> mount_error(const std::string& subject, const Error& erro
 
 // --- Start-up ---
 
-Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start) {
+Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start,
+                                                 std::shared_ptr<ForeignLocks> foreign_locks) {
   // 1. Check the configuration.
   RAGFS_RETURN_IF_ERROR(config.validate());
   // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
@@ -51,6 +52,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
+  if (foreign_locks != nullptr) self.build_top(std::move(foreign_locks));
   // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
   if (config.is_ov_conf && provider_descriptor(config.cache.provider).serves_upstream) {
     RAGFS_RETURN_IF_ERROR(self.open_upstream_cache(config.cache));
@@ -96,7 +98,12 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
     locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { return refresh_of(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
-  auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms());
+  build_top(/*foreign_locks=*/nullptr);
+}
+
+void Instance::build_top(std::shared_ptr<ForeignLocks> foreign_locks) {
+  auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms(),
+                                                     std::move(foreign_locks));
   top_ = std::make_shared<AgfsView>(std::move(locked), mounts_.table());
 }
 
@@ -182,6 +189,10 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   const std::shared_ptr<const KeyRing> keys = mount.config.encrypted ? keys_ : nullptr;
   const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
   if (mount.backend->traits().is_control()) return mounts_.add(mount, uncached);
+  if (mount.is_only_for_locks) {
+    cache()->add(mount);
+    return mounts_.add(mount, mount.cache);
+  }
   RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path));
   RAGFS_ASSIGN_OR_RETURN(const auto mirrors, open_mirrors(mount, config_.is_long_running, keys, log_));
   std::shared_ptr<FileSystem> files = std::move(encrypted);

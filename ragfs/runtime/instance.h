@@ -28,6 +28,7 @@ class RedisClient;
 
 namespace ragfs {
 
+class ForeignLocks;
 class KeyRing;
 class PathLocks;
 class UpstreamCache;
@@ -40,7 +41,9 @@ class Instance {
  public:
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
-  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
+  // If `foreign_locks` is set, the mutations of fs() take those locks too.
+  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once,
+                                                std::shared_ptr<ForeignLocks> foreign_locks = nullptr);
   // Releases all lock sets and calls close().
   ~Instance();
   Instance(const Instance&) = delete;
@@ -135,6 +138,7 @@ class Instance {
  private:
   Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
            std::shared_ptr<Log> log);
+  void build_top(std::shared_ptr<ForeignLocks> foreign_locks);
   Result<OpenedMount> open_mount(const MountConfig& mount) const;
   Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   // The steps after open_mount(). Errors and warnings start with `subject`.

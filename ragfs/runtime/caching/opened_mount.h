@@ -25,6 +25,8 @@ struct OpenedMount {
   // True if the mount is added to a running Instance. Its entries are then revalidated once: the cache may hold entries
   // from an earlier mount of the same storage, and other programs may have changed the files since then.
   bool is_added_after_start = false;
+  // True if the instance changes only the lock files of this mount. It then needs no root key, and promotes no backup.
+  bool is_only_for_locks = false;
   // The end of the upgrade period, if there is one. Until that time, OpenViking's own module may write the storage too,
   // so every hit is revalidated.
   std::optional<Deadline> upgrade_period_end = {};

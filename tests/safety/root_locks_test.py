@@ -1,0 +1,90 @@
+"""With --root, every interface respects the locks of OpenViking's module, at, below and above its storage."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness.command import ragfs, try_ragfs
+from harness.fuse_mount import Mount
+from harness.roots import make_tree
+from harness.s3_deployed import use_keys
+from harness.server import Server
+from harness.support import wait_until
+from lock_stores import store as store
+
+pytestmark = [pytest.mark.integration, pytest.mark.parametrize("store", ["localfs", "s3"], indirect=True)]
+
+LOCK_CONFLICT = 7
+
+
+@pytest.fixture
+def outer(store, monkeypatch) -> str:
+    """Puts the store's files into the directory "viking", and returns the value of --root for its parent."""
+    plugin, parameters = store.mount
+    if plugin == "localfs":
+        parameters["local_dir"] = str(make_tree(store.root / "viking", {}))
+        return str(store.root)
+    parameters["prefix"] = "viking"
+    use_keys(monkeypatch)
+    monkeypatch.setenv("AWS_ENDPOINT_URL", parameters["endpoint"])
+    return "s3://tree"
+
+
+def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
+    peer, root = store.start(), f"{outer}/viking"
+    for path in ("d/sub/f", "file", "free"):
+        peer.write(f"/local/a/{path}", b"old")
+    # The name of a file's lock depends on OpenViking's path of that file.
+    leases = [peer.acquire("/local/a/d", "tree"), peer.acquire("/local/a/file", "exact")]
+    commands = [
+        (root, "write", "/a/d/sub/f", "new"),
+        (root, "write", "/a/file", "new"),
+        (root, "cp", "/a/free", "/a/d/sub/copy"),
+        (root, "import", make_tree(tmp_path / "source", {"f": b"new"}), "/a/d/sub"),
+        (root, "mv", "/a/d/sub", "/moved"),
+        (root, "rm", "-r", "/a/d/sub"),
+        (f"{root}/a/d/sub", "write", "/f", "new"),
+        (f"{root}/a", "rm", "/file"),
+        (outer, "write", "/viking/a/file", "new"),
+        (outer, "mv", "/viking/a/d/sub", "/outside"),
+    ]
+    with (
+        Server.of("--root", root) as server,
+        Mount(root, tmp_path / "mount") as mount,
+        ThreadPoolExecutor(len(commands) + 2) as pool,  # each call waits 10 s for its lock
+    ):
+        put = pool.submit(server.request, "PUT", "/api/v1/files?path=/a/d/sub/f", b"new")
+        unlink = pool.submit(os.unlink, mount / "a/file")
+        results = list(pool.map(lambda command: try_ragfs("--root", *command), commands))
+        assert [result.returncode for result in results] == [LOCK_CONFLICT] * len(commands), results
+        assert put.result()[0] == 409
+        assert not unlink.done()  # the mount keeps trying for a minute
+        assert [peer.read(path) for path in ("/local/a/d/sub/f", "/local/a/file")] == [b"old"] * 2
+        ragfs("--root", root, "write", "/a/free", "new")
+
+        for lease in leases:
+            peer.release(lease)
+        unlink.result()
+        server.succeed("PUT", "/api/v1/files?path=/a/d/sub/f", b"served")
+        (mount / "a/file").write_bytes(b"mounted")
+    assert wait_until(
+        lambda: [peer.read(f"/local/a/{path}") for path in ("d/sub/f", "file")] == [b"served", b"mounted"]
+    )
+
+
+def test_moves_and_removals_leave_no_lock_file(store, outer, tmp_path):
+    peer, root = store.start(), f"{outer}/viking"
+    for name in "defg":
+        peer.write(f"/local/a/{name}/f", b"text")
+    ragfs("--root", f"{root}/a", "mv", "/d", "/moved")
+    ragfs("--root", outer, "mv", "/viking/a/e", "/outside")
+    ragfs("--root", root, "rm", "-r", "/a/f")
+    ragfs("--root", root, "cp", "-r", "/a/g", "/a/copy")
+    peer.release(peer.acquire("/local/a", "tree"))
+    assert [entry["name"] for entry in peer.ls("/local/a")] == ["copy", "g", "moved"]
+    assert "lock" not in ragfs("--root", outer, "export", "/", tmp_path / "out").stderr
+    assert not store.lock_files()
+    peer.exit()
+    ragfs("--root", outer, "rm", "-r", "/viking")
+    assert ragfs("--root", outer, "ls").stdout.split() == ["outside/"]
