@@ -104,7 +104,7 @@ class LocalGitStorage final : public GitStorage {
       // which is not synced until swap_ref().
       std::string old;
       if (read_whole_file(files_, path, old) == 0 && decode_loose_object(object.oid, old, UINT64_MAX)) continue;
-      int error = create_parent_directories(path);
+      int error = prepare_directories(path);
       if (error == 0) error = replace_file(path, object.stored, /*sync_first=*/false);
       if (error < 0) return object_store_error(describe_errno(path, error));
     }
@@ -135,7 +135,7 @@ class LocalGitStorage final : public GitStorage {
 
   ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) override {
     const std::string path = path_of(ref);
-    if (const int error = create_parent_directories(path); error < 0) {
+    if (const int error = prepare_directories(path); error < 0) {
       return ref_store_error(describe_errno(path, error));
     }
     // The lock serializes the updates. The kernel releases it if the process dies.
@@ -160,10 +160,20 @@ class LocalGitStorage final : public GitStorage {
 
   void write_index(std::string_view encoded) override {
     const std::string path = path_of(kIndexName);
-    if (create_parent_directories(path) == 0) (void)replace_file(path, encoded, /*sync_first=*/false);
+    if (prepare_directories(path) == 0) (void)replace_file(path, encoded, /*sync_first=*/false);
   }
 
  private:
+  // Creates the directories above `path`. A new repository is closed to other users, because it holds plaintext copies
+  // of files that may be encrypted, or in a private bucket.
+  int prepare_directories(const std::string& path) const {
+    if (files_.mkdirat(AT_FDCWD, directory_.c_str(), S_IRWXU) == -ENOENT) {
+      if (const int error = create_parent_directories(directory_); error < 0) return error;
+      (void)files_.mkdirat(AT_FDCWD, directory_.c_str(), S_IRWXU);  // the next step reports an error
+    }
+    return create_parent_directories(path);
+  }
+
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", directory_, name); }
 
   // On a non-local file system, a rename can hide or destroy a ref that is being read. All refs have the same small

@@ -94,7 +94,7 @@ class Tenants:
 
 def try_restore_and_damage(trial: Server) -> None:
     def has_account() -> bool:  # the mirror can lag, and a restore fails for a file that is removed meanwhile
-        ragfs("-c", config, "backup", "restore", "/", "--no-trash", code=None)
+        ragfs("-c", config, "backup", "restore", "/", "--no-trash", "--accept-lost-acls", code=None)
         return (trial.folder / "workspace/viking/other").exists()
 
     config = trial.folder / "ov.conf"
@@ -165,10 +165,13 @@ def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
 
         config = new.folder / "ov.conf"
         config.write_text(json.dumps(new.settings))
+        restore = ("-c", config, "backup", "restore", "/", "--no-trash")
+        assert "accounts: acme." in ragfs(*restore, code=1).stderr
+        assert not (new.folder / "workspace/viking/acme").exists()
         if variant == "started_before":
             new.start()
             new.stop()
-            assert "accounts.json" in ragfs("-c", config, "backup", "restore", "/", "--no-trash", code=1).stdout
+            assert "accounts.json" in ragfs(*restore, "--accept-lost-acls", code=1).stdout
         run_block(RECIPE, 0, new.folder)
         rebuild_index(new)
         new.start()

@@ -1,6 +1,7 @@
 // The `backup` commands: verify, restore, take-over and empty-trash.
 #include <fmt/chrono.h>
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -11,12 +12,14 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/commands/access_rules.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/output/tree_progress.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/mirror.h"
@@ -196,26 +199,16 @@ Result<std::string> parse_restore_time(std::string text) {
   return text;
 }
 
-// Hides new files from other users until they get their own modes.
-class PrivateUmask {
- public:
-  PrivateUmask() = default;
-  ~PrivateUmask() { ::umask(previous_); }
-  PrivateUmask(const PrivateUmask&) = delete;
-  PrivateUmask& operator=(const PrivateUmask&) = delete;
-
- private:
-  const mode_t previous_ = ::umask(S_IRWXG | S_IRWXO);
-};
-
 // Restores a subtree of each mount, and prints the paths that it changes or keeps.
 class RestoreReport {
  public:
-  RestoreReport(Console& console, Instance& instance, const Context& context, const RestoreOptions& options)
+  RestoreReport(Console& console, Instance& instance, const Context& context, const RestoreOptions& options,
+                bool accepts_lost_acls)
       : console_(console),
         instance_(instance),
         context_(context),
         options_(options),
+        accepts_lost_acls_(accepts_lost_acls),
         paths_(console, Json{{"dry_run", options.dry_run}}, "paths"),
         progress_(console, "restoring") {}
 
@@ -224,6 +217,13 @@ class RestoreReport {
     // The source is opened first, because begin_restore() treats a backup that it cannot reach as that of another
     // primary. Once the source's store has answered, begin_restore() waits for its outages.
     const Result<std::optional<StoredTree>> source = open_source(sources);
+    if (const Result<void> checked = source ? check_acls(mount, root, *source) : Result<void>(); !checked) {
+      has_found_backup_ = is_refused_ = true;
+      const bool needs_operator = checked.error().code == ErrorCode::invalid_operation;
+      const ExitCode code = report_about(console_, kBackupRestore, path_in_tree(mount.path, root), checked.error());
+      code_ = first_failure(code_, needs_operator ? ExitCode::negative : code);
+      return;
+    }
     const Mirrors paused = options_.dry_run ? Mirrors() : mirrors_of_mount(instance_.mirrors(), mount);
     bool is_new_tree = !paused.empty();
     for (const auto& mirror : paused) {
@@ -252,6 +252,8 @@ class RestoreReport {
     }
   }
 
+  bool is_refused() const { return is_refused_; }
+
   ExitCode finish(PathView path) {
     if (!has_found_backup_) {
       report_failure(std::string(path.text()), {ErrorCode::not_found, "its mount has no backup, and no trash with it"});
@@ -261,7 +263,7 @@ class RestoreReport {
     if (restored + overwritten > 0 && !options_.dry_run && instance_.config().is_ov_conf) {
       console_.warn(kBackupRestore,
                     "OpenViking's vectors are not restored; if its search misses these files, reindex them with "
-                    "POST /api/v1/content/reindex, and check their ACLs");
+                    "POST /api/v1/content/reindex");
     }
     if (console_.json()) {
       paths_.finish({{"restored", restored},
@@ -290,6 +292,36 @@ class RestoreReport {
     return sources.front()->open_backup(context_);
   }
 
+  // Errors: invalid_operation if the operator must first confirm the loss of OpenViking's access rules.
+  Result<void> check_acls(const MountStatus& mount, PathView root, const std::optional<StoredTree>& source) {
+    if (accepts_lost_acls_) return {};
+    if (!mount.is_openviking_storage) {
+      // A YAML file can name OpenViking's backup too.
+      if (!source) return {};
+      const Result<Bytes> accounts = source->raw->read(context_, PathView::from_normal("/_system/accounts.json"), 0, 1);
+      if (!accounts) return is_absence(accounts.error().code) ? Result<void>() : std::unexpected(accounts.error());
+    }
+    RAGFS_ASSIGN_OR_RETURN(const StoredTree primary, instance_.stored_tree(mount));
+    const RestoreTrees trees{.target = instance_.fs(), .primary = primary, .backup = source};
+    auto accounts = accounts_with_acls(context_, trees, root, options_);
+    if (!accounts) {
+      accounts.error().message += "; this read tells whether OpenViking uses ACLs, and --accept-lost-acls skips it";
+      return std::unexpected(accounts.error());
+    }
+    if (accounts->empty()) return {};
+    const std::string problem = fmt::format(
+        "OpenViking uses access rules (ACLs) in these accounts: {}. The rules are in its vector index, which no backup "
+        "holds, so every user of such an account can read the restored resources that the index lacks. To restore "
+        "them, "
+        "add --accept-lost-acls, and set the rules again before you admit users; see \"OpenViking on a new machine\" "
+        "in "
+        "docs/operations/backup.md",
+        fmt::join(*accounts, ", "));
+    if (!options_.dry_run) return fail(ErrorCode::invalid_operation, "nothing was restored. " + problem);
+    console_.warn(kBackupRestore, problem);
+    return {};
+  }
+
   Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources,
                              const std::optional<StoredTree>& source, bool is_new_tree) {
     RestoreTrees trees{.target = instance_.fs(),
@@ -305,7 +337,7 @@ class RestoreReport {
       warn_of_other_owner(sources.front()->options().primary_host_path);
       progress_.count(trees.backup->raw, root);
     }
-    const PrivateUmask private_umask;
+    const ScopedUmask private_umask(kOwnerOnlyMask);  // until the new files get their own modes
     return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) {
       print(mount, item);
       progress_.advance(item.copy.is_dir() ? 0 : 1, item.copy.is_dir() ? 0 : item.copy.size);
@@ -398,10 +430,12 @@ class RestoreReport {
   Instance& instance_;
   const Context& context_;
   const RestoreOptions& options_;
+  const bool accepts_lost_acls_;
   JsonListPrinter paths_;
   TreeProgress progress_;
   std::array<uint64_t, 4> files_ = {};  // by RestoreAction
   bool has_found_backup_ = false;
+  bool is_refused_ = false;     // by check_acls()
   bool is_incomplete_ = false;  // files may be missing that no backup has
   bool needs_trash_ = false;
   bool is_mirroring_ = true;
@@ -409,7 +443,9 @@ class RestoreReport {
 };
 
 // On a new machine, the directory of a mount is missing. A dry run uses an empty tree in its place.
-void prepare_missing_directories(Config& config, bool dry_run) {
+// Returns the directories that it has created, the innermost first.
+std::vector<std::filesystem::path> prepare_missing_directories(Config& config, bool dry_run) {
+  std::vector<std::filesystem::path> created;
   for (MountConfig& mount : config.mounts) {
     std::error_code error;  // opening the mount reports it
     if (mount.backups.empty() || mount.local_dir.empty()) continue;
@@ -419,9 +455,14 @@ void prepare_missing_directories(Config& config, bool dry_run) {
       mount.local_dir.clear();
       mount.durability.clear();
     } else {
+      for (std::filesystem::path dir = mount.local_dir; dir.has_relative_path() && !std::filesystem::exists(dir, error);
+           dir = dir.parent_path()) {
+        created.push_back(dir);
+      }
       std::filesystem::create_directories(mount.local_dir, error);
     }
   }
+  return created;
 }
 
 // Both return the number of days whose trash they have erased.
@@ -461,8 +502,9 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
     if (!time) return session.console().report(kBackupRestore, time.error());
     restore.trash_since = *time;
   }
+  std::vector<std::filesystem::path> created;
   const Result<Instance*> opened = session.instance([&](Config& config) {
-    if (!session.in_shell()) prepare_missing_directories(config, options.dry_run);
+    if (!session.in_shell()) created = prepare_missing_directories(config, options.dry_run);
   });
   if (!opened) return session.console().report(kBackupRestore, opened.error());
   wait_for_killed_run(session, **opened);
@@ -473,7 +515,7 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
     const Result<void> may_write = options.dry_run ? Result<void>() : instance.acquire_writer_locks(path, ctx.deadline);
     if (!may_write) return session.console().report(kBackupRestore, may_write.error());
     const Result<Mount> container = instance.table().mount_of(path);
-    RestoreReport report(session.console(), instance, ctx, restore);
+    RestoreReport report(session.console(), instance, ctx, restore, options.accepts_lost_acls);
     for (const MountStatus& mount : mounts_with_files(instance)) {
       const PathView mount_path = PathView::from_normal(mount.path);
       if (mount_path.is_within(path)) {
@@ -481,6 +523,9 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
       } else if (container && container->path.view() == mount_path) {
         report.restore(mount, path.relative_to(mount_path), mirrors_of_mount(sources, mount));
       }
+    }
+    for (const std::filesystem::path& dir : created) {
+      if (report.is_refused()) (void)::rmdir(dir.c_str());  // fails if another mount was restored into it
     }
     return report.finish(path);
   });

@@ -131,6 +131,7 @@ struct BackupRestoreOptions {
   bool no_trash = false;
   bool overwrite = false;
   bool dry_run = false;
+  bool accepts_lost_acls = false;
 };
 ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options);
 

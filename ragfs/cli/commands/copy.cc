@@ -12,6 +12,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/cli/transfer/tree_copy.h"
 #include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/fs/names.h"
@@ -56,7 +57,8 @@ Result<Path> resolve_move_target(Instance& instance, const Context& context, Pat
 // needs few requests, and the copy cannot find its own output.
 class InTreeCopier final : public Copier {
  public:
-  InTreeCopier(FileSystem& fs, const Context& context, PathView root) : fs_(fs), context_(context), root_(root) {}
+  InTreeCopier(FileSystem& fs, const Context& context, PathView root, bool keeps_privacy)
+      : fs_(fs), context_(context), root_(root), keeps_privacy_(keeps_privacy) {}
 
   Result<void> list_tree() {
     const TreeOptions options{
@@ -99,18 +101,26 @@ class InTreeCopier final : public Copier {
   }
 
   // A copied child creates its parent, so most directories need no request.
-  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
+  Result<std::vector<FileInfo>> open_target(CopyEntry& dir, std::span<const FileInfo> children) override {
     const auto is_readable = [&](const FileInfo& child) {
       return !unreadable_.contains(*Path::join(dir.from, child.name));
     };
     const bool is_root = dir.from.view() == root_;
-    if (!is_root && std::ranges::any_of(children, is_readable)) return std::vector<FileInfo>();
+    // A private child is created with a mode that would be wrong for its parent.
+    const auto is_private = [&](const FileInfo& child) {
+      return (mask_of_mode(child.mode) & ~dir.inherited_mask) != 0;
+    };
+    const bool needs_own_mode = dir.mask != 0 || (keeps_privacy_ && std::ranges::any_of(children, is_private));
+    if (!is_root && !needs_own_mode && std::ranges::any_of(children, is_readable)) return std::vector<FileInfo>();
     Result<void> created;
     if (!is_root) created = fs_.ensure_parent_dirs(context_, dir.to, kDefaultDirMode);
-    if (created) created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
+    if (created) created = fs_.mkdir(context_, dir.to, mode_for_directory(dir));
     if (!created && created.error().code == ErrorCode::already_exists) {
       const Result<FileInfo> existing = fs_.stat(context_, dir.to);
-      if (existing && existing->is_dir()) created = {};
+      if (existing && existing->is_dir()) {
+        dir.existing = *existing;
+        created = {};
+      }
     }
     RAGFS_RETURN_IF_ERROR(created);
     return std::vector<FileInfo>();
@@ -166,6 +176,7 @@ class InTreeCopier final : public Copier {
   FileSystem& fs_;
   const Context& context_;
   const PathView root_;
+  const bool keeps_privacy_;
   std::map<Path, std::vector<FileInfo>> listings_;
   std::set<Path> unreadable_;  // directories of the source
 };
@@ -184,7 +195,8 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
         fmt::format("{} is inside {}: cannot copy a directory into itself", to.text(), from.text());
     return {.failed = 1, .code = session.console().report("cp", ErrorCode::invalid_operation, message)};
   }
-  InTreeCopier copier(instance.fs(), context, from);
+  const bool keeps_privacy = is_on_local_disk(instance, to);
+  InTreeCopier copier(instance.fs(), context, from, keeps_privacy);
   Result<void> listed = copier.list_tree();
   if (listed) listed = copier.list_reserved_names(instance);
   if (!listed) {
@@ -194,7 +206,7 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
   const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
   wait_for_killed_run(session, instance);
   const TreeLease lease = try_lock_new_tree(instance, context, to);
-  return copy_tree(session, context, copier, root, {"cp", "copying", jobs});
+  return copy_tree(session, context, copier, root, {"cp", "copying", jobs, keeps_privacy});
 }
 
 // `resolve` maps the two arguments to the destination path.
@@ -242,6 +254,8 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
         if (info->is_dir() && !options.recursive) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
         }
+        // Other users cannot read a bucket or a database, whatever its modes are.
+        const ScopedUmask umask(is_on_local_disk(instance, from) ? mask_of_mode(info->mode) : kOwnerOnlyMask);
         const CopyCounts counts = info->is_dir()
                                       ? copy_directory(session, instance, context, {Path(from), Path(to), *info, {}})
                                       : copy_file(session, instance.fs(), context, from, to);

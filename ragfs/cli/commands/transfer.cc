@@ -15,6 +15,7 @@
 #include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/cli/transfer/host_directory.h"
 #include "ragfs/cli/transfer/stored_digests.h"
 #include "ragfs/cli/transfer/tree_copy.h"
@@ -23,6 +24,7 @@
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/mirror/privacy.h"
 
 namespace ragfs::cli {
 namespace {
@@ -56,15 +58,18 @@ class Importer final : public Copier {
     return {is_internal_name(info.name) ? "RAGFS reserves this name" : ""};
   }
 
-  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
+  Result<std::vector<FileInfo>> open_target(CopyEntry& dir, std::span<const FileInfo> children) override {
     if (instance_.is_control(dir.to)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: {}", dir.to.text(), kControlMountReason));
     }
     if (dir.existing) return fs_.read_dir(context_, dir.to);
     const Result<Mount> mount = instance_.table().mount_of(dir.to);
     if (children.empty() || !mount || !mount->file_system->traits().has_implicit_directories()) {
-      const Result<void> created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
-      if (!created && created.error().code == ErrorCode::already_exists) return fs_.read_dir(context_, dir.to);
+      const Result<void> created = fs_.mkdir(context_, dir.to, mode_for_directory(dir));
+      if (!created && created.error().code == ErrorCode::already_exists) {
+        dir.existing = FileInfo{.kind = FileKind::directory};
+        return fs_.read_dir(context_, dir.to);
+      }
       RAGFS_RETURN_IF_ERROR(created);
     }
     return std::vector<FileInfo>();
@@ -161,7 +166,7 @@ class Exporter final : public Copier {
     return {info.is_dir() && instance_.is_control(path) ? kControlMountReason : ""};
   }
 
-  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> /*children*/) override {
+  Result<std::vector<FileInfo>> open_target(CopyEntry& dir, std::span<const FileInfo> /*children*/) override {
     if (dir.existing) return host_.list(dir.to);
     RAGFS_RETURN_IF_ERROR(host_.make_directory(dir.to, (dir.info.mode & 0777) | S_IRWXU));
     return std::vector<FileInfo>();
@@ -263,9 +268,37 @@ Result<void> check_databases_exist(const Config& config) {
   return {};
 }
 
+// Whether every local user can read the stored files of the directory `path`, as far as their own modes allow it.
+bool is_public_directory(const Instance& instance, PathView path) {
+  const Result<Mount> mount = instance.table().mount_of(path);
+  if (!mount || !instance.table().mounts_below(path).empty()) return false;
+  return std::ranges::any_of(instance.config().mounts, [&](const MountConfig& config) {
+    const bool is_encrypted = config.encrypted && instance.keys() != nullptr;
+    return config.has_local_dir() && !is_encrypted && Path::parse(config.path) == mount->path &&
+           is_public(config.local_dir + std::string(path.relative_to(mount->path).text()));
+  });
+}
+
+// Creates `directory` for its owner alone. Missing directories above it get the usual mode.
+void create_private_directory(const std::string& directory) {
+  std::error_code error;  // open_host_directory() reports it
+  std::filesystem::path path = std::filesystem::weakly_canonical(std::filesystem::absolute(directory, error), error);
+  if (!path.has_filename()) path = path.parent_path();
+  std::filesystem::create_directories(path.parent_path(), error);
+  (void)::mkdir(path.c_str(), S_IRWXU);
+}
+
+bool admits_others(const std::string& directory) {
+  struct stat status = {};
+  return ::stat(directory.c_str(), &status) != 0 || (status.st_mode & S_IRWXO) != 0;
+}
+
+enum class HostRole : uint8_t { source, target, private_target };
+
 // Creates a missing target. Errors: invalid_argument.
 Result<std::unique_ptr<HostDirectory>> open_host_directory(Session& session, const Config& config, PathView path,
-                                                           const std::string& directory, bool is_target) {
+                                                           const std::string& directory, HostRole role) {
+  const bool is_target = role != HostRole::source;
   if (!url_scheme(directory).empty()) {
     return fail(ErrorCode::invalid_argument, "DIR must be a local directory; give the URL of the tree with --root");
   }
@@ -274,6 +307,7 @@ Result<std::unique_ptr<HostDirectory>> open_host_directory(Session& session, con
   if (Result<void> disjoint = check_disjoint(config, path, absolute); !error && !disjoint) {
     return std::unexpected(std::move(disjoint.error()));
   }
+  if (!error && role == HostRole::private_target) create_private_directory(absolute);
   if (!error && is_target) std::filesystem::create_directories(absolute, error);
   const std::string canonical = error ? "" : std::filesystem::canonical(absolute, error).string();
   PosixFiles& files = PosixFiles::system();
@@ -343,11 +377,13 @@ void compare_with_backups(Instance& instance, PathView dir) {
 }  // namespace
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
+  // Before the instance opens, because that may create an SQLite file.
+  const ScopedUmask umask(mask_of_host_path(options.directory));
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
     const StopSignals signals;
     wait_for_killed_run(session, instance);
     Context context = transfer_context(base);
-    const auto host = open_host_directory(session, instance.config(), to, options.directory, /*is_target=*/false);
+    const auto host = open_host_directory(session, instance.config(), to, options.directory, HostRole::source);
     if (!host) return session.console().report("import", host.error());
     CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
     if (const Result<FileInfo> info = instance.fs().stat(context, to); info) {
@@ -362,7 +398,8 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     Importer importer(instance, context, **host, digests, to);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
     const TreeLease lease = root.existing ? nullptr : try_lock_new_tree(instance, context, to);
-    const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
+    const CopyCounts counts = copy_tree(session, context, importer, std::move(root),
+                                        {"import", "importing", jobs, is_on_local_disk(instance, to)});
     if (counts.skipped > 0) compare_with_backups(instance, to);
     digests.save();
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
@@ -386,8 +423,12 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
       return report_path_error(session, "export", from,
                                Error{ErrorCode::invalid_operation, std::string(kControlMountReason)});
     }
-    const auto host = open_host_directory(session, instance.config(), from, options.directory, /*is_target=*/true);
+    const HostRole role = is_public_directory(instance, from) ? HostRole::target : HostRole::private_target;
+    const auto host = open_host_directory(session, instance.config(), from, options.directory, role);
     if (!host) return session.console().report("export", host.error());
+    // An existing directory keeps its mode. If that admits every user, the entries must exclude them.
+    const bool is_exposed = role == HostRole::private_target && admits_others(options.directory);
+    const ScopedUmask umask(is_exposed ? kOwnerOnlyMask : 0);
     StoredDigests digests(instance);
     Exporter exporter(instance, context, **host, digests);
     CopyCounts counts = copy_tree(session, context, exporter, {Path(from), Path(), *info, *info},

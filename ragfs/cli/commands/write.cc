@@ -14,6 +14,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/fs/append_or_create.h"
 #include "ragfs/fs/data_source.h"
 
@@ -106,6 +107,7 @@ Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, P
   if (options.parents) {
     RAGFS_RETURN_IF_ERROR(fs.ensure_parent_dirs(context, path, kDefaultDirMode));
   }
+  const ScopedUmask umask(mask_of_host_path(options.from_file));
   if (input.is_streamed()) {
     return fs.write_from(context, path, input.source(), options.create_new ? WriteFlag::create_new : WriteFlag::create);
   }

@@ -123,7 +123,7 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
                       "examples:\n  ragfs -c ragfs.yaml backup restore /docs --dry-run\n"
                       "  ragfs -c ragfs.yaml backup restore / --no-trash\n"
                       "The trash also has the files that were removed on purpose.\n"
-                      "exit code 1: the restore is incomplete",
+                      "exit code 1: the restore is incomplete, or needs --accept-lost-acls",
                       [&session, options] { return run_backup_restore(session, *options); });
   restore->add_option("PATH", options->path, "file or directory")->required();
   restore->add_option("--from", options->name, "backup to read (default: the first)")->type_name("NAME");
@@ -133,6 +133,8 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
       ->type_name("TIME");
   restore->add_flag("--no-trash", options->no_trash, "restore only the current copies")->excludes("--trash-since");
   restore->add_flag("--overwrite", options->overwrite, "also replace files that differ");
+  restore->add_flag("--accept-lost-acls", options->accepts_lost_acls,
+                    "confirm that OpenViking's access rules must be set again");
   restore->add_flag("--dry-run", options->dry_run, "only print what would be restored");
 }
 

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <cerrno>
 #include <deque>
+#include <map>
+#include <optional>
 #include <utility>
 
 #include "ragfs/base/sync.h"
@@ -14,6 +16,7 @@
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/runtime/setup/storage_profile.h"
 
@@ -42,6 +45,7 @@ class TreeCopy {
     const Path source = root.from;
     {
       const MutexLock lock(mutex_);
+      root.inherited_mask = ScopedUmask(0).value();
       directories_.push_back(std::move(root));
     }
     ThreadPool workers({.name = "ragfs-copy", .max_threads = options_.jobs}, [this] { work(); });
@@ -72,7 +76,7 @@ class TreeCopy {
   };
 
   bool is_done() const RAGFS_REQUIRES(mutex_) {
-    return running_ == 0 && ((directories_.empty() && files_.empty()) || counts_.stopped);
+    return running_ == 0 && ((directories_.empty() && files_.empty() && private_files_.empty()) || counts_.stopped);
   }
 
   CopyCounts report_until_done(Progress& progress) {
@@ -159,8 +163,20 @@ class TreeCopy {
     return std::nullopt;
   }
 
+  // Only the umask can make a file private from its creation on, and all threads share it. The files that need a
+  // stricter umask therefore wait until all others have been copied, and are then copied one mask at a time.
+  void begin_private_files() RAGFS_REQUIRES(mutex_) {
+    if (private_files_.empty()) return;
+    auto next = private_files_.extract(private_files_.begin());
+    umask_.reset();
+    umask_.emplace(next.key());
+    files_ = std::move(next.mapped());
+    runnable_.notify_all();
+  }
+
   // Lists directories only until a batch is full. A batch spans directories, so that small ones share their syncs.
   Task try_take_task() RAGFS_REQUIRES(mutex_) {
+    if (running_ == 0 && directories_.empty() && files_.empty()) begin_private_files();
     const size_t max_files = std::min(files_.size(), std::max<size_t>(kMaxFilesInFlight / options_.jobs, 1));
     size_t count = 0;
     for (uint64_t bytes = 0; count < max_files; ++count) {
@@ -183,7 +199,13 @@ class TreeCopy {
     const MutexLock lock(mutex_);
     --running_;
     if (task.front().info.is_dir()) --listing_;
-    for (CopyEntry& child : result.children) (child.info.is_dir() ? directories_ : files_).push_back(std::move(child));
+    for (CopyEntry& child : result.children) {
+      if (child.info.is_dir()) {
+        directories_.push_back(std::move(child));
+      } else {
+        (child.mask == 0 ? files_ : private_files_[child.mask]).push_back(std::move(child));
+      }
+    }
     counts_.files += result.counts.files;
     counts_.bytes += result.counts.bytes;
     counts_.directories += result.counts.directories;
@@ -201,7 +223,7 @@ class TreeCopy {
     if (is_done() || !notices_.empty()) reportable_.notify_one();
   }
 
-  void open_directory(const CopyEntry& dir, TaskResult& result) {
+  void open_directory(CopyEntry dir, TaskResult& result) {
     Result<std::vector<FileInfo>> children = copier_.list_source(dir.from);
     if (!children) return result.notices.push_back({dir.from, std::move(children.error())});
     std::erase_if(*children, [&](const FileInfo& child) { return leave_out(dir, child, result); });
@@ -221,6 +243,11 @@ class TreeCopy {
         result.notices.push_back({entry.from, Error{ErrorCode::already_exists, message}});
         continue;
       }
+      // An existing directory keeps its mode, so the mask is then applied to the entries in it instead.
+      const mode_t passed_on = dir.existing ? dir.mask : 0;
+      entry.inherited_mask = dir.inherited_mask | (dir.existing ? 0 : dir.mask);
+      const mode_t wanted = options_.keeps_privacy ? mask_of_mode(entry.info.mode) | passed_on : 0;
+      entry.mask = wanted & ~entry.inherited_mask;
       result.children.push_back(std::move(entry));
     }
   }
@@ -263,7 +290,9 @@ class TreeCopy {
   CondVar reportable_;
   std::deque<CopyEntry> directories_ RAGFS_GUARDED_BY(mutex_);  // a stack, which keeps the copy depth first
   std::deque<CopyEntry> files_ RAGFS_GUARDED_BY(mutex_);
-  size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;  // tasks
+  std::map<mode_t, std::deque<CopyEntry>> private_files_ RAGFS_GUARDED_BY(mutex_);  // by their mask
+  std::optional<ScopedUmask> umask_ RAGFS_GUARDED_BY(mutex_);                       // for those that are being copied
+  size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;                                     // tasks
   size_t listing_ RAGFS_GUARDED_BY(mutex_) = 0;  // those of the running tasks that are directories
   std::vector<Notice> notices_ RAGFS_GUARDED_BY(mutex_);
   CopyCounts counts_ RAGFS_GUARDED_BY(mutex_);
@@ -275,6 +304,17 @@ class TreeCopy {
 bool is_own_file(const FileInfo& info) {
   if (info.is_dir()) return is_mirror_directory_name(info.name);
   return is_lock_file_name(info.name) || is_mirror_file_name(info.name);
+}
+
+bool is_on_local_disk(const Instance& instance, PathView path) {
+  const Result<Mount> mount = instance.table().mount_of(path);
+  return mount && std::ranges::any_of(instance.config().mounts, [&](const MountConfig& config) {
+           return config.has_local_dir() && Path::parse(config.path) == mount->path;
+         });
+}
+
+uint32_t mode_for_directory(const CopyEntry& dir) {
+  return dir.mask == 0 ? kDefaultDirMode : ACCESSPERMS & ~(dir.mask | dir.inherited_mask);
 }
 
 size_t default_write_jobs(const Instance& instance, PathView target) {

@@ -5,6 +5,8 @@
 // Thread safety: call copy_tree() on the session's thread. It calls the Copier from several threads.
 #pragma once
 
+#include <sys/types.h>
+
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -25,6 +27,9 @@ struct CopyEntry {
   Path to;
   FileInfo info;                     // of `from`
   std::optional<FileInfo> existing;  // of `to`, if Copier::open_target() listed it; it has the same kind as `info`
+  // The permissions that the copy must not get although the umask and its directory allow them (copy_privacy.h).
+  mode_t mask = 0;
+  mode_t inherited_mask = 0;  // the permissions that the umask or a directory above the copy already withholds
 };
 
 struct CopiedFile {
@@ -49,8 +54,8 @@ class Copier {
 
   virtual Result<std::vector<FileInfo>> list_source(PathView dir) = 0;
   // Prepares the directory `dir.to` to receive `children`. Returns the entries that it already has, as far as the
-  // Copier needs them.
-  virtual Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) = 0;
+  // Copier needs them. Sets `dir.existing` if it finds that the directory exists.
+  virtual Result<std::vector<FileInfo>> open_target(CopyEntry& dir, std::span<const FileInfo> children) = 0;
   // Copies each file atomically. Returns one result per file.
   virtual std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) = 0;
   // Returns why an entry of the source is left out, if it is.
@@ -72,7 +77,15 @@ struct TreeCopyOptions {
   std::string command;  // for messages
   std::string label;    // for the progress bar
   size_t jobs = 1;      // threads
+  // Set if each entry's copy must be as private as its mode says. The Copier then applies CopyEntry::mask to
+  // directories, and copy_tree() applies it to files.
+  bool keeps_privacy = false;
 };
+
+// Whether `path` is in a local directory. Elsewhere, the modes do not keep users from the stored files.
+bool is_on_local_disk(const Instance& instance, PathView path);
+// Returns the mode with which to create the copy of the directory `dir` in the tree.
+uint32_t mode_for_directory(const CopyEntry& dir);
 
 // Returns the number of threads that should write below `target` in the tree.
 size_t default_write_jobs(const Instance& instance, PathView target);

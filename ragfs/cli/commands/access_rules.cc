@@ -1,0 +1,84 @@
+#include "ragfs/cli/commands/access_rules.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/json/json.h"
+#include "ragfs/mirror/trash.h"
+
+namespace ragfs::cli {
+namespace {
+
+// Damaged settings count as enabling ACLs, because OpenViking then uses their previous version.
+bool enables_acls(std::string_view settings) {
+  const Json parsed = parse_json(settings);
+  if (!parsed.is_object()) return true;
+  const Json::json_pointer enabled("/acl/enabled");
+  return parsed.contains(enabled) && parsed.at(enabled) != false;
+}
+
+// `folder` is the root of `files`, or a folder of its trash.
+Result<std::vector<std::string>> accounts_in(const Context& ctx, FileSystem& files, PathView folder, PathView root) {
+  std::vector<std::string> names;
+  if (root.is_root()) {
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, files.read_dir(ctx, folder));
+    for (const FileInfo& entry : entries) {
+      if (entry.is_dir() && !is_internal_name(entry.name) && entry.name != "lost+found") names.push_back(entry.name);
+    }
+  } else {
+    names.emplace_back(root.text().substr(1, root.prefix_bytes(1) - 1));
+  }
+  std::vector<Path> paths;
+  for (const std::string& name : names) {
+    RAGFS_ASSIGN_OR_RETURN(Path path, Path::parse(fmt::format("{}/{}/_system/setting.json", folder.text(), name)));
+    paths.push_back(std::move(path));
+  }
+  const std::vector<Result<Bytes>> settings = files.read_many(ctx, std::vector<PathView>(paths.begin(), paths.end()));
+  std::vector<std::string> accounts;
+  for (size_t i = 0; i < names.size(); ++i) {
+    if (!settings[i] && !is_absence(settings[i].error().code)) return std::unexpected(settings[i].error());
+    if (settings[i] && enables_acls(settings[i]->view())) accounts.push_back(names[i]);
+  }
+  return accounts;
+}
+
+Result<void> add_accounts(const Context& ctx, const StoredTree& tree, PathView root, const RestoreOptions& options,
+                          std::set<std::string>& accounts) {
+  std::vector<Path> folders;
+  if (options.uses_trash) {
+    RAGFS_ASSIGN_OR_RETURN(folders, list_trash_folders(ctx, *tree.raw));
+  }
+  folders.emplace_back();
+  std::vector<Result<std::vector<std::string>>> found(folders.size());
+  run_in_parallel(ctx, Concurrency::between(tree.raw->traits(), tree.raw->traits()), folders.size(),
+                  [&](size_t i) { found[i] = accounts_in(ctx, *tree.plain, folders[i], root); });
+  for (const Result<std::vector<std::string>>& names : found) {
+    if (!names && is_absence(names.error().code)) continue;  // the folder has expired
+    RAGFS_RETURN_IF_ERROR(names);
+    accounts.insert(names->begin(), names->end());
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const RestoreTrees& trees, PathView root,
+                                                 const RestoreOptions& options) {
+  std::set<std::string> accounts;
+  // Only resources have ACLs.
+  if (root.depth() > 1 && PathView::from_normal(root.text().substr(0, root.prefix_bytes(2))).name() != "resources") {
+    return accounts;
+  }
+  RAGFS_RETURN_IF_ERROR(add_accounts(ctx, trees.primary, root, options, accounts));
+  if (trees.backup) RAGFS_RETURN_IF_ERROR(add_accounts(ctx, *trees.backup, root, options, accounts));
+  return accounts;
+}
+
+}  // namespace ragfs::cli
