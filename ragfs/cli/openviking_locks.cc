@@ -152,7 +152,7 @@ class OpenVikingLocks final : public ForeignLocks {
       mount.s3.prefix = storage.text().substr(1);
     }
     RAGFS_ASSIGN_OR_RETURN(const auto log, open_log(config));
-    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Instance> instance,
+    RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<Instance> instance,
                            Instance::create(config, /*keys=*/nullptr, /*redis=*/nullptr, log));
     RAGFS_ASSIGN_OR_RETURN(const auto backend, instance->open_backend(mount));
     OpenedMount opened{.config = mount,
