@@ -144,18 +144,13 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
       warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
   for (const std::string& warning : ignored) warn(fmt::format("{}: {}", config.path, warning));
-  // `config.exclusive` cannot tell this, because the parameters for upstream's cache also set it.
-  const bool is_declared_exclusive =
-      instance_.config().python.exclusive == true || parameters.value("exclusive", nlohmann::json()) == true;
   // As in upstream, the storage of two mounts may overlap. The presence locks detect that, and hits are revalidated
   // once the other mount has written.
-  return OpenedMount{
-      .config = config,
-      .path = Path(PathView::from_normal(config.path)),
-      .backend = std::move(backend),
-      .has_lock_sets = true,
-      .is_added_after_start = true,
-      .excludes_upstream = is_declared_exclusive || (options_.holds_workspace_lock && config.is_openviking_storage)};
+  return OpenedMount{.config = config,
+                     .path = Path(PathView::from_normal(config.path)),
+                     .backend = std::move(backend),
+                     .has_lock_sets = true,
+                     .is_added_after_start = true};
 }
 
 ClientResult<ClientMounts::LogLines> ClientMounts::attach(OpenedMount& mount) {

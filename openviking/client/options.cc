@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <filesystem>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -159,17 +158,6 @@ bool uses_workspace_lock(const JsonDocument& conf) {
   return parse_ov_boolean(skips.is_string() ? skips.get<std::string>() : skips.dump()) != true;
 }
 
-// A script can create OpenViking's client from a server's ov.conf, and then takes no lock. The server keeps the lock's
-// file open exactly as long as it holds the lock, so the open files tell the two cases apart.
-bool has_open_workspace_lock() {
-  std::error_code error;
-  for (std::filesystem::directory_iterator at("/proc/self/fd", error), end; !error && at != end; at.increment(error)) {
-    std::error_code closed;
-    if (std::filesystem::read_symlink(at->path(), closed).filename() == ".openviking.lock") return true;
-  }
-  return false;
-}
-
 // Applies ov.conf and the sections that replace parts of it. Sets `options.cache_enabled` to whether OpenViking keeps
 // files in its own provider; decide_caching() sets the final value.
 ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, Options& options) {
@@ -193,7 +181,6 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   options.is_openviking = cache.contains("runtime_enabled");
   options.config.cache.enabled = cache.value("enabled", Json()) != false || options.is_openviking;
   options.may_have_replicas = options.is_openviking && !uses_workspace_lock(conf);
-  options.holds_workspace_lock = options.is_openviking && uses_workspace_lock(conf) && has_open_workspace_lock();
   return load_keys(config.encryption, options);
 }
 

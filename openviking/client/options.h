@@ -36,9 +36,6 @@ struct Options {
   bool is_openviking = false;  // the caller is OpenViking, and not a script
   // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
   bool may_have_replicas = false;
-  // The caller is an OpenViking server, and this process holds the lock that keeps a second server out of its
-  // workspace.
-  bool holds_workspace_lock = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
   GitOptions git;
   std::vector<std::string> warnings;  // about options that have no effect

@@ -27,7 +27,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       core_(std::move(core)),
       mount_(*backend_, config, core_->backends(), core_->clock(), core_->config().hot_keys),
       directories_(mount_, core_->clock(), config.has_markers),
-      lock_files_(mount_, core_->reader(), directories_, config.logged_locks),
+      lock_files_(mount_, core_->reader(), directories_, config.object_locks),
       outside_changes_(mount_, config.on_outside_change),
       replies_(mount_, *core_, directories_, outside_changes_),
       prefetcher_(make_prefetcher(mount_, *core_)),

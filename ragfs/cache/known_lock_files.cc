@@ -4,9 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/locks/manager/object_lock_support.h"
 
@@ -16,30 +14,29 @@ namespace {
 // Lock files are answered from memory only after a poll of the log. This is the timeout of that poll. Waiting longer
 // would be slower than reading the lock files from the object store.
 constexpr int64_t kLockSearchPollTimeoutMs = 200;
-// The timeout for appending a lock file's change to the invalidation log in announce(). It is short because announce()
-// delays a lock's renewal or its transfer to another process, and those must succeed even while the log does not work.
-constexpr int64_t kLockAnnouncementTimeoutMs = 1'000;
 
 }  // namespace
 
 bool KnownLockFiles::covers(PathView file) const {
-  return store_ != nullptr && is_lock_file_name(file.name()) && mount_.ages().is_exclusive() &&
+  return store_ != nullptr && is_lock_file_name(file.name()) && mount_.trusts_log() &&
          mount_.serves(file.parent(), ObjectKind::listing);
 }
 
 // --- Reads ---
 
-std::vector<Result<Bytes>> KnownLockFiles::read_many(FileSystem& storage, std::span<const PathView> files) {
+std::vector<Result<Bytes>> KnownLockFiles::read_many(FileSystem& storage, std::span<const PathView> files,
+                                                     LockSource source) {
   Coordinator& log = *mount_.identity()->coordinator;
-  const bool may_answer = std::ranges::any_of(files, [&](PathView file) { return covers(file); });
-  if (!may_answer || !log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs))) return storage.read_many(Context(), files);
+  const bool may_answer = source == LockSource::cache_or_storage &&
+                          std::ranges::any_of(files, [&](PathView file) { return covers(file); }) &&
+                          log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs));
   const Stamp polled = log.view().now();
 
   std::vector<Result<Bytes>> results(files.size());
   std::vector<PathView> unknown;
   std::vector<size_t> index_of_unknown;
   for (size_t i = 0; i < files.size(); ++i) {
-    if (std::optional<Result<Bytes>> known = answer(files[i], polled)) {
+    if (std::optional<Result<Bytes>> known = may_answer ? answer(files[i], polled) : std::nullopt) {
       results[i] = *std::move(known);
     } else {
       unknown.push_back(files[i]);
@@ -50,8 +47,7 @@ std::vector<Result<Bytes>> KnownLockFiles::read_many(FileSystem& storage, std::s
 
   std::vector<Result<Bytes>> contents = storage.read_many(Context(), unknown);
   for (size_t n = 0; n < unknown.size(); ++n) {
-    const bool is_absent = !contents[n] && contents[n].error().code == ErrorCode::not_found;
-    store(unknown[n], {.state = is_absent ? State::absent : State::must_be_read, .stamp = polled});
+    on_read(unknown[n], contents[n], polled);
     results[index_of_unknown[n]] = std::move(contents[n]);
   }
   return results;
@@ -89,40 +85,14 @@ bool KnownLockFiles::is_missing_directory(PathView dir) const {
   return false;
 }
 
-// --- Renewals and adoptions ---
-
-FlaggedResult<bool> KnownLockFiles::replace_token(FileSystem& storage, const Context& ctx, PathView file,
-                                                  std::string_view expected, std::string_view replacement) {
+std::function<bool()> KnownLockFiles::begin_replacement(PathView file) {
   forget_token(file);
-  Coordinator& log = *mount_.identity()->coordinator;
-  const Stamp before = log.view().now();
-  FlaggedResult<bool> swapped = storage.compare_and_write(ctx, file, expected, replacement);
-  const bool may_apply_late = flags_of(swapped).may_apply_late;
-  if (!may_apply_late && !swapped.value_or(false)) return swapped;
-
-  // If the lock file was removed just before our PUT, the PUT may have created it again. Another process that has seen
-  // the file absent in between would keep assuming that it is absent. So log a change of the file (announce()), unless
-  // the invalidation log shows that no such removal has happened.
-  const bool is_removal_ruled_out = !may_apply_late && log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs)) &&
-                                    mount_.cache_path(file).check_entry(ObjectKind::file, before) == Validity::valid;
-  if (!is_removal_ruled_out) announce(file, may_apply_late);
-  return swapped;
-}
-
-// This method does not wait for other mutations of the path (it takes no IntentLock). Otherwise a long move of a
-// directory above the lock file could delay the token's renewal until the path lock expires.
-void KnownLockFiles::announce(PathView file, bool may_apply_late) {
-  const FileSystemTraits& traits = mount_.backend().traits();
-  MutationPlan plan(*mount_.identity(), traits);
-  plan.affect_file(file);  // includes the listings above it, which may show its directory as missing
-  plan.declare_no_removal();
-  std::vector<ObjectId> objects = plan.log_objects();
-  objects.push_back(IntentLock::kLateCallObject);  // removals and moves need not wait for this intent
-  Coordinator& log = *mount_.identity()->coordinator;
-  auto intent = log.begin(std::move(objects), /*covering=*/{}, Deadline::in_ms(kLockAnnouncementTimeoutMs));
-  if (!intent) return;
-  const int64_t may_land_for_ms = may_apply_late ? traits.guarantees.late_apply_bound_ms : 0;
-  (void)log.commit(*std::move(intent), /*discovered=*/{}, may_land_for_ms, kLockAnnouncementTimeoutMs);
+  const Stamp before = mount_.identity()->coordinator->view().now();
+  return [this, file, before] {
+    if (!mount_.identity()->coordinator->poll(Deadline::in_ms(kLockSearchPollTimeoutMs))) return false;
+    const Validity validity = mount_.cache_path(file).check_entry(ObjectKind::file, before);
+    return validity == Validity::changed || validity == Validity::open_intent;
+  };
 }
 
 // --- Removals ---
@@ -198,6 +168,21 @@ KnownLockFiles::Entry KnownLockFiles::find(PathView file) const {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(file.text());
   return found != entries_.end() && mount_.ages().is_recent(found->second.time_ns) ? found->second : Entry();
+}
+
+void KnownLockFiles::on_read(PathView file, const Result<Bytes>& content, Stamp before) {
+  if (content) {
+    // If the file still holds our token, give the entry a newer stamp. The mark with which a lock set revalidates its
+    // directory invalidates the older stamp.
+    const MutexLock lock(mutex_);
+    const auto found = entries_.find(file.text());
+    if (found != entries_.end() && found->second.state == State::own_token && found->second.token == content->view()) {
+      found->second.stamp = before;
+      return;
+    }
+  }
+  const bool is_absent = !content && content.error().code == ErrorCode::not_found;
+  store(file, {.state = is_absent ? State::absent : State::must_be_read, .stamp = before});
 }
 
 void KnownLockFiles::store(PathView file, Entry entry) {

@@ -1,32 +1,18 @@
-// KnownLockFiles: answers the reads of lock files in an object store from the invalidation log.
+// KnownLockFiles: answers some reads of lock files in an object store from the invalidation log.
 //
-// A search for conflicting locks sends one GET per possible lock file, and nearly all of them find no file. To save
-// these requests, this class remembers that a lock file is absent, or that it holds a token which this process has
-// created. Each entry has a stamp: the position in the log at which the entry was true. The table is only in this
-// process's memory.
+// This class remembers that a lock file is absent, or that it holds a token which this process has created. Each entry
+// has a stamp: the position in the log at which the entry was true. The table is only in this process's memory.
 //
-// The invariant is that **each answer is one that a GET could have returned during the same call.** The protocol of the
-// lock files (docs/internals/locks.md) therefore keeps all its steps, and still excludes other processes. Every
-// creation and removal of a lock file is a mutation, whose intent is in the log before its request is sent. These rules
-// keep the invariant:
-// - The mount must be exclusive, and all its writers must use the log (MountCacheConfig::logged_locks).
+// An absence is only a hint for the first search of an acquisition, because OpenViking's own module creates lock files
+// without using the log. An answer about our own token must be right, which these rules ensure:
+// - The mount must trust its log (MountCacheState::trusts_log()).
 // - Each call first polls the log. A read lease is not enough, because it only guarantees that we see the mutations
-//   that have returned. A removal of a tree that is still running may already have deleted our lock file, and the last
-//   step of an acquisition must notice that.
-// - An entry for an absent file takes its stamp before the GET, and any later intent for that file invalidates it. A
-//   mutation of an enclosing subtree does not invalidate it, because such a mutation grants no lock.
-// - An entry for our own token has the stamp of the commit that created the file. A mutation of an enclosing subtree
-//   invalidates this entry too, because a recursive removal or a move names only that subtree in the log.
-// - Renewals and adoptions replace a token without appending to the log. The tokens of other processes are therefore
-//   never remembered, and our own token is forgotten before it is renewed or offered to another process. If the same
-//   owner creates an offered file again, the new token is forgotten too, because the earlier handoff can adopt it.
-// - On some stores, a renewal or an adoption creates the file again if it was removed between their GET and their PUT.
-//   After replacing a token, every process therefore announces the file: it logs a mutation of that file, which
-//   invalidates the entries of other processes. It skips this if the log shows that no removal has happened. A failed
-//   announcement is ignored, so that locks survive an outage of the log.
-// - If a token has expired before its renewal, another process is likely to have removed the file. In that case, the
-//   holder must announce the file before it searches for conflicts again, and loses its lock if the announcement fails;
-//   see FileLockStore::confirm().
+//   that have returned. A removal of a tree that is still running may already have deleted our lock file.
+// - A later mutation of the file invalidates the entry. So does a mutation of an enclosing subtree, because a recursive
+//   removal or a move names only that subtree in the log.
+// - Renewals and adoptions replace a token without appending to the log. Our token is therefore forgotten before it is
+//   renewed or offered to another process. If the same owner creates an offered file again, the new token is forgotten
+//   too, because the earlier handoff can adopt it.
 //
 // Bounds: 16,384 lock files; a full table is cleared. An entry lasts for at most `revalidate_ms`.
 // Thread-safety: all methods may be called from any thread.
@@ -51,16 +37,17 @@ namespace ragfs {
 // Paths are relative to the mount.
 class KnownLockFiles final : public LockFileCache {
  public:
-  // The objects that are passed by reference must outlive this object. `store` is MountCacheConfig::logged_locks. If it
+  // The objects that are passed by reference must outlive this object. `store` is MountCacheConfig::object_locks. If it
   // is nullptr, covers() is always false, and every lock file is read from the object store.
   KnownLockFiles(const MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
                  std::shared_ptr<ObjectLockSupport> store)
       : mount_(mount), reader_(reader), directories_(directories), store_(std::move(store)) {}
 
-  bool covers(PathView file) const override;
-  std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) override;
-  FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file, std::string_view expected,
-                                    std::string_view replacement) override;
+  // Whether this table may answer reads of `file`. Does no I/O.
+  bool covers(PathView file) const;
+  std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files,
+                                       LockSource source) override;
+  std::function<bool()> begin_replacement(PathView file) override;
   void forget_token(PathView file) override;
   bool is_new(PathView file) const override;
   std::optional<std::optional<FileKind>> last_known_kind(PathView path) const override;
@@ -93,9 +80,6 @@ class KnownLockFiles final : public LockFileCache {
   // Returns what a read of `file` would return, or nothing if that is unknown. The caller must have just polled the
   // log, and `polled` is the position that the poll has reached.
   std::optional<Result<Bytes>> answer(PathView file, Stamp polled);
-  // Appends an intent and a commit for `file` to the log without changing the file, so that other processes read it
-  // again. Ignores failures.
-  void announce(PathView file, bool may_apply_late);
   // Called during our own removal of `file`. Returns true if the log shows that the file still held our `token` when
   // that removal appended its intent.
   bool has_kept_token(PathView file, std::string_view token) const;
@@ -103,6 +87,8 @@ class KnownLockFiles final : public LockFileCache {
   bool is_missing_directory(PathView dir) const;
   // Returns what is remembered about `file`, or a default Entry if nothing is remembered or the entry is too old.
   Entry find(PathView file) const;
+  // Records the result of a GET that was sent after the log had reached `before`.
+  void on_read(PathView file, const Result<Bytes>& content, Stamp before);
   void store(PathView file, Entry entry);
 
   const MountCacheState& mount_;

@@ -56,10 +56,7 @@ struct MountCacheConfig {
   bool checks_access = false;
   std::shared_ptr<KeyLister> key_lister;  // lists the backend's keys for scans; nullptr if the mount should not scan
   int64_t scan_requests_per_minute = 0;
-  // The backend's operations on lock files. Set only if the backend is an object store in which every creator of lock
-  // files uses the invalidation log. While the mount is exclusive, KnownLockFiles then answers the searches for
-  // conflicting lock files, which saves backend requests.
-  std::shared_ptr<ObjectLockSupport> logged_locks;
+  std::shared_ptr<ObjectLockSupport> object_locks;  // for KnownLockFiles; nullptr unless the backend is an object store
   CachePolicyConfig policy;
   bool guards_edits = false;  // if true, the mount records the versions that it serves, for EditGuard
   BlockConfig blocks;

@@ -127,10 +127,7 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
     RAGFS_RETURN_IF_ERROR(check_durability(backend->traits(), durability));
   }
   RAGFS_ASSIGN_OR_RETURN(auto path, Path::parse(mount.path));
-  return OpenedMount{.config = mount,
-                     .path = std::move(path),
-                     .backend = std::move(backend),
-                     .excludes_upstream = mount.exclusive == true};
+  return OpenedMount{.config = mount, .path = std::move(path), .backend = std::move(backend)};
 }
 
 Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {

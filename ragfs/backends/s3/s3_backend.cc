@@ -162,6 +162,12 @@ Result<std::optional<FileKind>> S3Backend::kind_of(const Context& ctx, PathView 
 
 bool S3Backend::enforces_removal_condition() const { return bucket_.endpoint().features.deletes_only_named_content(); }
 
+bool S3Backend::may_recreate_on_replace(const Context& ctx) const {
+  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+  if (group) (void)support_of(bucket_.endpoint(), *group, StoreFeature::existence_condition, /*key=*/"");
+  return !bucket_.endpoint().features.enforces(StoreFeature::existence_condition);
+}
+
 bool S3Backend::have_file_keys(std::span<const PathView> paths) const {
   return std::ranges::all_of(paths, [this](PathView path) { return codec_.has_file_key(path); });
 }

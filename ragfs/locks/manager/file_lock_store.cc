@@ -6,7 +6,6 @@
 
 #include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/manager/held_lock_file.h"
@@ -15,7 +14,6 @@
 
 namespace ragfs {
 
-using StaleTokens = LockFileIo::StaleTokens;
 using Update = LockFileIo::Update;
 
 namespace {
@@ -44,7 +42,12 @@ void FileLockStore::reset_hints(Requests& requests) const {
 
 LockOutcome FileLockStore::probe(Requests& requests, const std::string& owner) {
   reset_hints(requests);
-  return planner_.probe(requests, owner);
+  FilePtr outer;
+  {
+    const MutexLock lock(mutex_);
+    outer = find_outer(requests, owner).file;
+  }
+  return planner_.probe(requests, owner, outer != nullptr ? std::string_view(outer->path) : "");
 }
 
 LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
@@ -64,32 +67,10 @@ LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const st
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
   for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
     // The lock file that blocked our creation may have been released by now. If it is stale, this search removes it.
-    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);
+    outcome = search_.find_at_or_above(targets, {.owner = owner});
     if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
   return outcome;
-}
-
-LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
-                                              size_t threads, const CacheRefresh* refresh, References& references) {
-  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
-  std::function<void()> late_refresh;
-  LockOutcome created;
-  const auto is_cached = [&](const LockTarget& target) { return io_.is_cached(target.file); };
-  if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
-    // Every writer of these mounts uses the invalidation log, so `refresh` may revalidate the locked files before we
-    // hold the lock, in parallel with the creation of the lock files. Only require_revalidation() must run before that
-    // creation, because it would otherwise also invalidate what the LockFileCache has learned about our new tokens.
-    refresh->require_revalidation();
-    run_lock_steps(2, threads, [&](size_t step) {
-      if (step == 0) created = create_all(targets, owner, threads, references);
-      if (step == 1) refresh->revalidate();
-    });
-  } else {
-    if (refresh != nullptr) late_refresh = [refresh] { refresh->run(); };
-    created = create_all(targets, owner, threads, references);
-  }
-  return is_free(created) ? planner_.confirm(targets, owner, threads, late_refresh) : created;
 }
 
 LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::string& owner,
@@ -102,8 +83,10 @@ LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::st
     request_of.resize(targets.size(), i);
   }
   const size_t threads = planner_.threads_for(requests);
+  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
   References references(targets.size());
-  LockOutcome outcome = create_and_confirm(targets, owner, threads, refresh, references);
+  LockOutcome outcome = create_all(targets, owner, threads, references);
+  if (is_free(outcome)) outcome = confirm_created(requests, targets, references, owner, refresh);
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
     run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
@@ -226,6 +209,11 @@ LockStatus FileLockStore::lose(File& file) {
   return LockStatus::lost;
 }
 
+LockStatus FileLockStore::give_up(File& file) {
+  (void)io_.remove(file.name, file.stored);
+  return lose(file);
+}
+
 void FileLockStore::drop_guard(File& file) {
   if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, /*parked=*/false);
 }
@@ -233,6 +221,7 @@ void FileLockStore::drop_guard(File& file) {
 void FileLockStore::detach(const Reference& reference, bool parked) {
   File& file = *reference.file;
   const Exclusive exclusive(*this, file);
+  detach_nested(file);
   if (parked && file.parked_references() > 0) file.unpark_reference();
   file.drop_reference(reference.tree);
   if (file.references() > 0) {
@@ -244,6 +233,7 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
   }
   const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
   bool is_removed = file.state() == LockFileState::deleted;
+  if (!file.has_survived_search) io_.forget_token(file.name);
   if (may_exist && !parked) is_removed = io_.remove(file.name, file.stored).has_value();
   if (is_removed && !parked) {
     for (const LockToken& token : file.recent_tokens()) io_.retire(file.name, token);
@@ -276,15 +266,17 @@ void FileLockStore::stop_renewing(const Requests& requests, const std::string& o
 
 Result<bool> FileLockStore::is_locked(const std::string& path, bool ignore_stale) {
   const LockTarget target{.path = path};
-  const auto found = io_.find_at_or_above({&target, 1}, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  const auto found =
+      search_.find_at_or_above({&target, 1}, {.stale = ignore_stale ? StaleTokens::ignore : StaleTokens::count});
   return found ? Result<bool>(found->has_value()) : std::unexpected(found.error());
 }
 
 LockOutcome FileLockStore::find_holder(const Requests& requests) {
   return run_until_conflict(requests.size(), planner_.threads_for(requests), [&](size_t i) {
     const LockTarget target{.path = requests[i].path};
-    const LockOutcome above = io_.find_at_or_above({&target, 1}, {}, StaleTokens::ignore);
-    return is_free(above) && requests[i].tree ? io_.find_below(target.path, {}, StaleTokens::ignore) : above;
+    const LockSearch::Query query{.stale = StaleTokens::ignore};
+    const LockOutcome above = search_.find_at_or_above({&target, 1}, query);
+    return is_free(above) && requests[i].tree ? search_.find_below(target.path, query) : above;
   });
 }
 
@@ -334,41 +326,18 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   // Comparing the owner is not enough, because OpenViking's own module takes over a token without changing its owner.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
-  if (updated == Update::done) return confirm(file, Written::replaced);
-  if (updated == Update::foreign || !file.may_be_missing()) return lose(file);
+  if (updated == Update::done) return confirm(file);
+  if (updated == Update::recreated) return give_up(file);
+  if (updated == Update::foreign || !file.may_be_restored()) return lose(file);
 
   file.on_found_missing(start_ns);
   RAGFS_ASSIGN_OR_RETURN(const Restored restored, restore(file, next));
   switch (restored) {
-    case Restored::written: return confirm(file, Written::created);
+    case Restored::written: return confirm(file);
     case Restored::no_place_yet: return LockStatus::held;
     case Restored::taken_by_other: return lose(file);
   }
   std::unreachable();
-}
-
-LockStatus FileLockStore::confirm(File& file, Written written) {
-  RAGFS_PAUSE_POINT("lock_files.renewed");
-  // If our token was stale or missing for a time (a gap), another process may have taken a conflicting lock, so search
-  // again. No shortcut is safe, because that process may run OpenViking's own module:
-  // - An unchanged token proves nothing, because that module can take a conflicting lock and leave our stale token.
-  // - Nor does the second lock file (the guard) that held our lock while its directory was removed. That module does
-  //   not read the guards of a path's ancestors, so it can lock a path below ours.
-  if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
-    const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
-    // First record in the invalidation log that the lock file exists, unless restore() has created and thus logged it.
-    // Another process may have removed the stale file, and cached its absence (KnownLockFiles). On MinIO, our renewal
-    // then creates the file again, and that process would keep overlooking our lock.
-    const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
-    // If the search for conflicts fails with an error, give up the lock, just as after a conflict.
-    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {
-      (void)io_.remove(file.name, file.stored);
-      return lose(file);
-    }
-  }
-  file.on_confirmed();
-  drop_guard(file);
-  return LockStatus::held;
 }
 
 void FileLockStore::renew_all(const Cancellation& stop) {
@@ -429,8 +398,7 @@ LockStatus FileLockStore::renew(const Requests& requests, const std::string& own
 Result<LockStatus> FileLockStore::verify(const Requests& requests, const std::string& owner) {
   return all_files(requests, owner, [&](File& file) -> Result<LockStatus> {
     if (file.has_ended()) return LockStatus::lost;
-    RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name));
-    const bool is_ours = token && (token->owner == file.holder || token->owner == owner + adopter_suffix_in(file.name));
+    RAGFS_ASSIGN_OR_RETURN(const bool is_ours, has_our_token(file));
     // Renew the token if less than half of its lifetime remains for the mutation that follows.
     const int64_t age_ns = Clock::system().wall_ns() - file.confirmed_ns();
     if (is_ours && age_ns < io_.expire_ms() * kNsPerMs / 2) return LockStatus::held;
@@ -453,6 +421,7 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
 // --- handoff ---
 
 LockStore::Parked FileLockStore::park_reference(File& file) {
+  detach_nested(file);
   // If this process has taken over the token and another of its jobs still uses it, keep the suffix that names this
   // process in the token. Without that suffix, another process could take over the token, and that job would lose the
   // lock.

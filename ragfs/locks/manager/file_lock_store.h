@@ -36,6 +36,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -148,10 +149,6 @@ class FileLockStore final : public LockStore {
     no_place_yet,
     taken_by_other,
   };
-  enum class Written : uint8_t {
-    replaced,  // an existing token was replaced; the invalidation log does not show such a write
-    created,
-  };
   // Identifies one granted lock request: its owner, then its grant_id, path, tree and lock_path.
   using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;
 
@@ -161,9 +158,16 @@ class FileLockStore final : public LockStore {
   void reset_hints(Requests& requests) const;
   // Implements acquire() and acquire_and_refresh(). `refresh` is nullptr for acquire().
   LockOutcome acquire_files(const Requests& requests, const std::string& owner, const CacheRefresh* refresh);
-  // Creates the files of `targets`, and searches for conflicts. Sets `references` as create_all() does.
-  LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
-                                 const CacheRefresh* refresh, References& references);
+  // The part of an acquisition that follows the creation of the lock files `references`: searches for conflicts, checks
+  // that those files still exist, and runs `refresh`.
+  LockOutcome confirm_created(const Requests& requests, std::span<const LockTarget> targets,
+                              const References& references, const std::string& owner, const CacheRefresh* refresh);
+  // Returns a granted lock of `owner` above all `requests` on which their search may rely, or an empty Reference.
+  Reference find_outer(const Requests& requests, const std::string& owner) const RAGFS_REQUIRES(mutex_);
+  // Like find_outer(), but also records that the lock files `references` rely on the result.
+  Reference rely_on_outer(const Requests& requests, const std::string& owner, const References& references);
+  // Reads `file`, and returns whether it holds a token of this process.
+  Result<bool> has_our_token(File& file) const;
   // Creates the lock files of `targets`, and stores a reference to each file at the same index of `references`. If one
   // file fails, the references to the files obtained so far remain, so that the caller can release them with detach().
   LockOutcome create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
@@ -247,7 +251,14 @@ class FileLockStore final : public LockStore {
   Result<Restored> restore(File& file, const LockToken& token);
   // The last step of rewrite(), after the token was written. If the previous token had expired or the file was missing
   // (HeldLockFile::has_gap()), searches for conflicts again, and returns `lost` if there is one.
-  LockStatus confirm(File& file, Written written);
+  LockStatus confirm(File& file);
+  // If the search of `file` has skipped its ancestors, searches them now. Returns false if that fails, or if a
+  // conflicting lock file is not withdrawn in time.
+  bool search_skipped_ancestors(File& file);
+  // Call this before `file` is released or offered. Makes its nested locks independent of it, or gives them up.
+  void detach_nested(File& file);
+  // Removes our token from `file`, and then calls lose().
+  LockStatus give_up(File& file);
   // Gives up a lock that another process may have taken: stops tracking `file` with forget(), and returns `lost`.
   LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
@@ -256,6 +267,7 @@ class FileLockStore final : public LockStore {
   void forget(File& file);
 
   LockFileIo io_;
+  const LockSearch search_{io_};
   const LockPlanner planner_{io_};
   // The suffix that names this process in the tokens that it takes over, in mounts without KernelLocks.
   const std::string adopter_suffix_ = adopter_suffix();

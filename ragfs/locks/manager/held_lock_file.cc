@@ -37,7 +37,13 @@ void HeldLockFile::on_confirmed() {
   RAGFS_DCHECK(stored.tree == needs_tree_token());
   confirmed_ns_ = stored.time_ns;
   state_ = LockFileState::in_place;
+  was_removed_on_offer_ = false;
   substitute_.reset();
+}
+
+void HeldLockFile::on_ancestors_skipped(int64_t outer_ns) {
+  has_skipped_ancestors_ = true;
+  confirmed_ns_ = std::min(confirmed_ns_.load(), outer_ns);
 }
 
 void HeldLockFile::on_substituted(std::unique_ptr<KernelLocks::Substitute> substitute, int64_t start_ns) {
@@ -50,7 +56,9 @@ void HeldLockFile::on_substituted(std::unique_ptr<KernelLocks::Substitute> subst
 void HeldLockFile::on_removal_begun() {
   RAGFS_DCHECK(state_ == LockFileState::in_place || may_be_missing());
   ++removals_;
-  if (state_ == LockFileState::in_place) state_ = LockFileState::displaced;
+  if (state_ != LockFileState::in_place) return;
+  state_ = LockFileState::displaced;
+  was_removed_on_offer_ = is_offered();
 }
 
 void HeldLockFile::on_removal_ended() {

@@ -23,7 +23,8 @@
 // removed directory itself gets a guard, and not if that directory is the root of a mount. A lock deeper in the removed
 // tree is therefore displaced without a stand-in.
 // A handoff does not change the state. It only counts references as parked, and the file is renewed as before until an
-// adopter changes its token.
+// adopter changes its token. A file that was on offer when a removal displaced it gets no guard and is never restored,
+// because another process may already have adopted and released that lock.
 //
 // Thread-safety: the const data members, state() and the methods under "Times" may be used from any thread. For
 // everything else, the caller must hold the file's Exclusive (see below), or the store's mutex while no thread holds
@@ -55,6 +56,7 @@ class HeldLockFile {
   LockFileState state() const { return state_; }
   bool has_ended() const { return state_ == LockFileState::ended; }
   bool may_be_missing() const;
+  bool may_be_restored() const { return may_be_missing() && !was_removed_on_offer_; }
 
   // --- Events ---
 
@@ -70,6 +72,10 @@ class HeldLockFile {
   // Records that the lock file holds the token `stored`, and that no other process took a conflicting lock while the
   // token was stale or missing. Releases the kernel lock that replaced the file on a full disk, if there is one.
   void on_confirmed();
+  // Record that the search has skipped the ancestors of an outer lock (lock_confirmation.cc), and that a later search
+  // has read them. Until then, this lock expires together with the outer lock's token of the time `outer_ns`.
+  void on_ancestors_skipped(int64_t outer_ns);
+  void on_ancestors_searched() { has_skipped_ancestors_ = false; }
   // Records that a kernel lock (the substitute) was taken or renewed in place of the lock file, because the disk is
   // full. Here and below, `start_ns` is the wall clock time before the I/O.
   void on_substituted(std::unique_ptr<KernelLocks::Substitute> substitute, int64_t start_ns);
@@ -93,6 +99,7 @@ class HeldLockFile {
 
   // The last tokens that were sent to the file, whatever the result. A late request can still store one of them.
   const std::vector<LockToken>& recent_tokens() const { return recent_tokens_; }
+  bool has_skipped_ancestors() const { return has_skipped_ancestors_; }
   bool is_being_removed() const { return removals_ > 0; }
   bool has_substitute() const { return substitute_ != nullptr; }
 
@@ -140,6 +147,10 @@ class HeldLockFile {
   const std::string holder;
   LockToken stored;  // the token that was last written to the file
   std::shared_ptr<HeldLockFile> guard;
+  std::vector<std::weak_ptr<HeldLockFile>> nested;  // the files whose search has relied on this lock
+  // True once it is certain that no holder of an enclosing tree has removed the file during our search. Only then may
+  // the LockFileCache answer the reads of our token. May be used from any thread.
+  std::atomic<bool> has_survived_search{false};
 
   // Whether a thread is doing I/O on this lock file. Only the scoped lock FileLockStore::Exclusive changes this state,
   // under FileLockStore's mutex.
@@ -162,6 +173,8 @@ class HeldLockFile {
   uint32_t tree_references_ = 0;
   uint32_t parked_references_ = 0;
   uint32_t removals_ = 0;
+  bool has_skipped_ancestors_ = false;
+  bool was_removed_on_offer_ = false;
   std::unique_ptr<KernelLocks::Substitute> substitute_;
 };
 

@@ -17,18 +17,19 @@
 
 namespace ragfs {
 
+// Where a read of lock files may get its answer. The cache does not know what OpenViking's own module has done.
+enum class LockSource : uint8_t { storage, cache_or_storage };
+
 class LockFileCache {
  public:
-  // Whether this cache may answer reads of the lock file `file`. Returns false while some process could create that
-  // file without a record in the invalidation log. Does no I/O.
-  virtual bool covers(PathView file) const = 0;
-  // Returns the same as `storage.read_many()`, but reads only the files whose state is unknown. May poll the log.
-  virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) = 0;
-  // Replaces the token in a lock file, and returns the same as `storage.compare_and_write()`. Every renewal and
-  // takeover of a token must use this method, even if covers(file) is false, because it may have to log the write so
-  // that the caches of other processes notice it.
-  virtual FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file,
-                                            std::string_view expected, std::string_view replacement) = 0;
+  // Returns the same as `storage.read_many()`, and remembers the results. If `source` allows it, reads only the files
+  // whose state is unknown, and may poll the log.
+  virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files,
+                                               LockSource source) = 0;
+  // Call this before each renewal or takeover of the token in `file`. It forgets that token, and returns a function
+  // that tells whether the log shows that the file may have been removed since this call. That function must not
+  // outlive this object or `file`.
+  virtual std::function<bool()> begin_replacement(PathView file) = 0;
   // Forgets that `file` holds this process's token, so that the next read asks the object store. Call it before another
   // process can take over the token, because the invalidation log does not show such a takeover.
   virtual void forget_token(PathView file) = 0;
@@ -36,7 +37,7 @@ class LockFileCache {
   // The next two methods give only hints that may be wrong, so mutual exclusion must not depend on them. Neither does
   // I/O.
   //
-  // is_new() returns true if the cache covers `file`, and this process has neither read nor created it recently.
+  // is_new() returns true if the cache is in use, and this process has neither read nor created it recently.
   virtual bool is_new(PathView file) const = 0;
   // Returns the kind of `path` as it was last cached. The outer optional is empty if the cache knows nothing about the
   // path. The inner optional is empty if the path was missing.

@@ -1,38 +1,38 @@
 #include "ragfs/locks/manager/lock_file_io.h"
 
-#include <algorithm>
-#include <map>
-#include <set>
-
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
-#include "ragfs/fs/names.h"
 #include "ragfs/fs/preparation.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/manager/local_lock_storage.h"
 #include "ragfs/locks/manager/lock_directories.h"
-#include "ragfs/locks/manager/lock_names.h"
-#include "ragfs/locks/manager/lock_steps.h"
 
 namespace ragfs {
 namespace {
 
-// OpenViking's own module leaves a lock file empty for a moment before it writes the token. A file that stays empty for
-// longer than this was left by a crash, and is stale.
-constexpr int64_t kEmptyFileExpiryMs = 2'000;
-// If a lock file has no valid token, or the token's time is in the future, the file's modification time gives its age.
-// If the modification time is more than this far in the future, no running holder can have written the file. Such a
-// file counts as stale, because it would otherwise never expire.
-constexpr int64_t kMaxClockSkewMs = 3'600'000;
-// The maximum number of pages in one recursive listing. The directories that it does not reach are listed one by one.
-constexpr size_t kMaxListingPages = 1'000;
-// The maximum number of lock files that one call reads from a backend with high latency. It equals the default of
-// S3Config::max_parallel, because a larger batch would take several round trips.
-constexpr size_t kLockFilesPerBatch = 16;
+// The time within which the GET and the PUT of a late renewal must end; see LockFileIo::replace().
+constexpr int64_t kQuickRenewalMs = 1'000;
+
+bool responds_soon(FileSystem& backend, PathView file) {
+  constexpr int64_t kTimeoutMs = 5'000;
+  Context ctx;
+  ctx.deadline = Deadline::in_ms(kTimeoutMs);
+  const auto content = backend.read(ctx, file, 0, 0);
+  return content || content.error().code != ErrorCode::timeout;
+}
+
+// Returns whether a compare-and-swap took effect. A missing file and a concurrent compare-and-swap are not errors.
+Result<bool> took_effect(const Result<bool>& swapped) {
+  if (swapped) return *swapped;
+  if (swapped.error().code == ErrorCode::would_block || is_absence(swapped.error().code)) return false;
+  return lock_io_error(swapped.error());
+}
+
+}  // namespace
 
 std::unexpected<Error> lock_io_error(const Error& error) {
   // The caller can correct missing permissions or a read-only file system, so these errors keep their code.
@@ -44,67 +44,6 @@ std::unexpected<Error> lock_io_error(const Error& error) {
                                .flags = error.flags});
 }
 
-bool responds_soon(FileSystem& backend, PathView file) {
-  constexpr int64_t kTimeoutMs = 5'000;
-  Context ctx;
-  ctx.deadline = Deadline::in_ms(kTimeoutMs);
-  const auto content = backend.read(ctx, file, 0, 0);
-  return content || content.error().code != ErrorCode::timeout;
-}
-
-// Returns when the lock file with the content `text` was last renewed: 0 if it is stale at any age, and nullopt if it
-// no longer exists. `token` is the result of parsing `text`.
-Result<std::optional<int64_t>> last_renewal_ns(FileSystem& backend, PathView file, std::string_view text,
-                                               const Result<LockToken>& token, int64_t now_ns) {
-  if (token && token->time_ns <= now_ns) return token->time_ns;
-  if (!token && text.starts_with("OVE1")) return 0;  // an encrypted lock file is left over from an old OpenViking
-  // Without a plausible time in the token, use the file's modification time, which each renewal also updates.
-  const auto info = backend.stat(Context(), file);
-  if (!info && is_absence(info.error().code)) return std::nullopt;
-  if (!info) return lock_io_error(info.error());
-  if (info->mtime_ns > now_ns + kMaxClockSkewMs * kNsPerMs) return 0;
-  return info->mtime_ns;
-}
-
-// Lists the directories of one subtree for a search for lock files.
-class LockSearchLister {
- public:
-  LockSearchLister(FileSystem& backend, PathView top) : backend_(backend) {
-    if (!backend.traits().costs.lists_subtrees) return;
-    auto all = backend.read_dirs_below(ctx_, top, {.max_requests = kMaxListingPages});
-    if (!all) return;  // ignore the error, because list() can still read each directory separately
-    for (DirectoryListing& listing : *all) prefetched_.emplace(std::move(listing.path), std::move(listing.entries));
-  }
-
-  // A missing directory has no entries.
-  Result<std::vector<FileInfo>> list(const Path& dir) {
-    if (auto prefetched = prefetched_.extract(dir)) return std::move(prefetched.mapped());
-    const ReadDirOptions options{.names_only = true};  // on a local disk, saves one system call per entry
-    Result<std::vector<FileInfo>> entries = backend_.read_internal_dir(ctx_, dir, options);
-    if (entries) return entries;
-    const ErrorCode code = entries.error().code;
-    if (is_absence(code)) return std::vector<FileInfo>();
-    // An unreadable directory fails the search, because it may contain another user's lock. The exception is
-    // lost+found, which belongs to fsck.
-    if (code == ErrorCode::permission_denied && dir.view().name() == "lost+found") return std::vector<FileInfo>();
-    return lock_io_error(entries.error());
-  }
-
- private:
-  FileSystem& backend_;
-  const Context ctx_{};
-  std::map<Path, std::vector<FileInfo>> prefetched_;
-};
-
-// Returns whether a compare-and-swap took effect. A missing file and a concurrent compare-and-swap are not errors.
-Result<bool> took_effect(const Result<bool>& swapped) {
-  if (swapped) return *swapped;
-  if (swapped.error().code == ErrorCode::would_block || is_absence(swapped.error().code)) return false;
-  return lock_io_error(swapped.error());
-}
-
-}  // namespace
-
 void pause_before_retry(int attempt) {
   if (attempt > 0) sleep_until(Deadline::in_ms(attempt));
 }
@@ -115,11 +54,13 @@ FileSystem& LockFileIo::Location::writer() const {
 }
 
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
-                                                            const LockToken& next) const {
+                                                            const LockToken& next,
+                                                            std::function<bool()>* shows_removal) const {
   const std::string text = lock_token_text(next);
   const std::shared_ptr<LockFileCache> known = cache();
-  FlaggedResult<bool> swapped = known != nullptr ? known->replace_token(*backend, ctx, within(), expected, text)
-                                                 : backend->compare_and_write(ctx, within(), expected, text);
+  const std::function<bool()> test = known != nullptr ? known->begin_replacement(within()) : nullptr;
+  FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  if (swapped.has_value() && test && shows_removal != nullptr) *shows_removal = [known, test] { return test(); };
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // The object store has no conditional writes. Write through the cache layer instead, which keeps other writers of the
   // file out by using its intent in the invalidation log as a lock (IntentLock).
@@ -141,9 +82,9 @@ std::shared_ptr<LockFileCache> LockFileIo::Location::cache() const {
   return storage != nullptr ? storage->cache() : nullptr;
 }
 
-std::vector<Result<Bytes>> LockFileIo::Location::read_many(std::span<const PathView> files) const {
+std::vector<Result<Bytes>> LockFileIo::Location::read_many(std::span<const PathView> files, LockSource source) const {
   const std::shared_ptr<LockFileCache> known = cache();
-  return known != nullptr ? known->read_many(*backend, files) : backend->read_many(Context(), files);
+  return known != nullptr ? known->read_many(*backend, files, source) : backend->read_many(Context(), files);
 }
 
 bool LockFileIo::Location::enforces_removal_condition() const {
@@ -189,12 +130,6 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   return lock_io_error(info.error());
 }
 
-bool LockFileIo::is_cached(std::string_view file) const {
-  const auto location = locate(file);
-  const auto cache = location ? location->cache() : nullptr;
-  return cache != nullptr && cache->covers(location->within());
-}
-
 bool LockFileIo::is_new(std::string_view file) const {
   const auto location = locate(file);
   const auto cache = location ? location->cache() : nullptr;
@@ -210,15 +145,6 @@ std::optional<std::optional<FileKind>> LockFileIo::last_known_kind(std::string_v
 void LockFileIo::forget_token(const std::string& file) const {
   const auto location = locate(file);
   if (const auto cache = location ? location->cache() : nullptr) cache->forget_token(location->within());
-}
-
-bool LockFileIo::announce(const std::string& file, const LockToken& stored) {
-  const auto location = locate(file);
-  if (!location || location->object_locks() == nullptr) return true;
-  const std::string text = lock_token_text(stored);
-  const FlaggedResult<bool> written = location->writer().compare_and_write(Context(), location->within(), text, text);
-  if (flags_of(written).may_apply_late) watch(file);
-  return written.value_or(false);
 }
 
 Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
@@ -280,12 +206,6 @@ HolderState LockFileIo::holder_of(std::string_view file, const LockToken& token)
   return state_of_adopter(token.suffix());
 }
 
-bool LockFileIo::is_link(std::string_view path) const {
-  const auto location = locate(path);
-  return location && location->backend->traits().may_have_aliases() &&
-         kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
-}
-
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
   if (file.enforces_removal_condition()) {
@@ -340,193 +260,13 @@ bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
   return abandoned_.contains(file, token);
 }
 
-LockConflict LockFileIo::conflict_with(const std::string& file, const LockToken& token) const {
-  return {.lock_path = file,
-          .owner = std::string(token.owner_id()),
-          .tree = token.tree,
-          .renewed_ns = token.time_ns,
-          .is_running = holder_of(file, token) == HolderState::running,
-          .has_kernel_locks = kernel_locks(file) != nullptr};
-}
-
-bool LockFileIo::dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale) {
-  if (stale == StaleTokens::remove) return remove_stale(file, text, tree);
-  return stale == StaleTokens::ignore;
-}
-
-LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content, bool trees_only,
-                              std::string_view owner, StaleTokens stale) {
-  if (!content) {
-    if (is_absence(content.error().code) || content.error().code == ErrorCode::is_a_directory) return std::nullopt;
-    return lock_io_error(content.error());
-  }
-  const std::string_view text = content->view();
-  const Result<LockToken> token = parse_lock_token(text);
-  if (token) {
-    // A token is stale before it expires if this process has given it up, or if it names the process that acquired the
-    // lock and that process has exited. Handle such a token before comparing the owners, because the leftover file
-    // would also keep its own owner from creating the lock file again.
-    const bool abandoned = stale != StaleTokens::count && is_abandoned(file.path.text(), *token);
-    if (abandoned && dismiss_stale(file, text, token->tree, stale)) return std::nullopt;
-    if (token->owner_id() == owner) return std::nullopt;
-    if (trees_only && !token->tree) return std::nullopt;
-  }
-  return conflict_unless_expired(file, text, token, stale);
-}
-
-LockOutcome LockFileIo::conflict_unless_expired(const Location& file, std::string_view text,
-                                                const Result<LockToken>& token, StaleTokens stale) {
-  // Without a token, the kind of the lock is unknown, so assume a tree lock.
-  LockConflict conflict = token ? conflict_with(file.path.text(), *token) : LockConflict{file.path.text(), "", true};
-  if (stale == StaleTokens::count) return conflict;
-
-  const int64_t now_ns = Clock::system().wall_ns();
-  RAGFS_ASSIGN_OR_RETURN(const auto renewed_ns, last_renewal_ns(*file.backend, file.within(), text, token, now_ns));
-  if (!renewed_ns) return std::nullopt;
-  const int64_t lifetime_ms = text.empty() ? kEmptyFileExpiryMs : expire_ms_;
-  if (*renewed_ns < now_ns - lifetime_ms * kNsPerMs) {
-    if (dismiss_stale(file, text, conflict.tree, stale)) return std::nullopt;
-    return conflict;
-  }
-  // An empty file is a lock whose token is about to be written. Any other content without a token is damaged.
-  if (!token && !text.empty()) return std::unexpected(token.error());
-  return conflict;
-}
-
-LockOutcome LockFileIo::check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
-  if (candidates.size() <= kLockFilesPerBatch || !has_high_latency(candidates.front().file)) {
-    return check_batch(candidates, owner, stale);
-  }
-  const size_t batches = (candidates.size() + kLockFilesPerBatch - 1) / kLockFilesPerBatch;
-  return run_until_conflict(batches, kMaxLockThreads, [&](size_t i) {
-    const std::span<const Candidate> rest = candidates.subspan(i * kLockFilesPerBatch);
-    return check_batch(rest.first(std::min(rest.size(), kLockFilesPerBatch)), owner, stale);
-  });
-}
-
-LockOutcome LockFileIo::check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
-  std::vector<std::pair<Location, const Candidate*>> files;
-  files.reserve(candidates.size());
-  for (const Candidate& candidate : candidates) {
-    if (auto location = locate(candidate.file)) files.emplace_back(*std::move(location), &candidate);
-  }
-  for (size_t next = 0; next < files.size();) {
-    const std::shared_ptr<FileSystem> backend = files[next].first.backend;
-    std::vector<PathView> paths;
-    for (size_t i = next; i < files.size() && files[i].first.backend == backend; ++i) {
-      paths.push_back(files[i].first.within());
-    }
-    for (const Result<Bytes>& content : files[next].first.read_many(paths)) {
-      const auto& [file, candidate] = files[next++];
-      LockOutcome found = check(file, content, candidate->trees_only, owner, stale);
-      // Ignore an error from reading the lock file inside the locked path if that path is a symbolic link. A link that
-      // loops or leaves the mount has no lock file inside it, and users must still be able to lock and remove it.
-      const std::string_view dir = parent_of_locked(candidate->file);
-      if (!found && !candidate->trees_only && candidate->file == directory_lock_path(dir) && is_link(dir)) continue;
-      if (!is_free(found)) return found;
-      if (candidate->must_exist && !content) return LockConflict{candidate->file, "", false};
-    }
-  }
-  return std::nullopt;
-}
-
-Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const std::string& dir) const {
-  std::vector<Candidate> found;
-  const auto top = locate(dir);
-  if (!top) return found;
-  LockSearchLister lister(*top->backend, top->within());
-  for (std::vector<Path> pending{Path(top->within())}; !pending.empty();) {
-    const Path current = std::move(pending.back());
-    pending.pop_back();
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, lister.list(current));
-    for (const FileInfo& entry : entries) {
-      if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
-      auto child = Path::join(current, entry.name);
-      if (!child) continue;  // too long to be locked
-      if (entry.is_dir()) {
-        pending.push_back(*std::move(child));
-      } else {
-        found.push_back({top->mount.path.text() + child->text(), false});
-      }
-    }
-  }
-  return found;
-}
-
-LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, std::string_view owner,
-                                         StaleTokens stale) {
-  std::vector<Candidate> candidates;
-  // For each path, the index in `candidates` of its first possible lock file.
-  std::map<std::string_view, size_t> first_candidates;
-  std::set<std::string_view> skipped;
-  for (const LockTarget& target : targets) {
-    for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
-         at = parent_of_locked(at)) {
-      // A directory can have a lock file inside it, and another beside it (the sidecar). The holder of the directory's
-      // lock creates the sidecar before removing the directory. So read the inner file first: if that is already gone,
-      // the sidecar exists, and the lock is not missed.
-      candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
-      if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
-    }
-    for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
-      own.trees_only = false;
-    }
-    if (target.is_created || target.is_presumed_absent) skipped.insert(target.file);
-  }
-  std::erase_if(candidates, [&](const Candidate& candidate) { return skipped.contains(candidate.file); });
-  // Drop the possible lock files in mounts that no other process can reach. They are never read, but would take up
-  // places in the batches.
-  if (candidates.size() > kLockFilesPerBatch) {
-    std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
-  }
-  if (LockOutcome found = check_all(candidates, owner, stale); !is_free(found)) return found;
-  // On a full disk, kernel locks replace lock files (kernel_locks.h). Look for them last, because the holder of a
-  // directory's lock may take one just before it removes the directory with the lock file inside. In this order, we see
-  // at least one of the two.
-  for (const LockTarget& target : targets) {
-    const auto location = locate(target.path);
-    const auto locks = location ? location->kernel_locks() : nullptr;
-    if (locks != nullptr && locks->has_substitute_at_or_above(location->within(), expire_ms_)) {
-      return LockConflict{.lock_path = target.path, .is_running = true};
-    }
-  }
-  return std::nullopt;
-}
-
-LockOutcome LockFileIo::check_created(std::span<const LockTarget> targets, std::string_view owner) {
-  std::vector<Candidate> created;
-  for (const LockTarget& target : targets) {
-    if (target.is_created) created.push_back({.file = target.file, .must_exist = true});
-  }
-  return check_all(created, owner, StaleTokens::count);
-}
-
-LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owner, StaleTokens stale) {
-  const auto location = locate(dir);
-  const auto locks = location ? location->kernel_locks() : nullptr;
-  if (locks != nullptr && locks->has_substitute_below(location->within(), expire_ms_)) {
-    return LockConflict{.lock_path = dir, .is_running = true};
-  }
-  auto below = lock_files_below(dir);
-  // Ignore a failed listing of a symbolic link. A link that loops or leaves the mount has no lock files below it.
-  if (!below && is_link(dir)) return std::nullopt;
-  RAGFS_RETURN_IF_ERROR(below);
-  std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
-  return check_all(*below, owner, stale);
-}
-
-bool LockFileIo::remove_if_stale(const std::string& file) {
-  const Candidate candidate{file};
-  return is_free(check_batch({&candidate, 1}, {}, StaleTokens::remove));
-}
-
-Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const {
+Result<std::optional<LockToken>> LockFileIo::read(const std::string& file, LockSource source) const {
   const auto location = locate(file);
   if (!location) return std::nullopt;
   const PathView path = location->within();
   // On S3, use read_many(), because read() needs a second request to tell a missing file from a directory.
   const Result<Bytes> content = location->backend->traits().has_prefix_directories()
-                                    ? location->read_many({&path, 1}).front()
+                                    ? location->read_many({&path, 1}, source).front()
                                     : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
   auto token = parse_lock_token(content ? content->view() : "");
@@ -595,26 +335,47 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
   return Mismatch::transient;
 }
 
+// In an object store, a compare-and-swap is a GET and then a PUT with If-Match. Some stores, such as MinIO, accept that
+// PUT although the file is missing. If our token expires between the two requests, another process can remove it, take
+// the lock, write and release. Our PUT then restores the file, and no later search can reveal that holder. We rule that
+// out only if both requests were quick and the log shows no removal.
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
                                                bool exact, const Cancellation* stop) {
   const auto location = locate(file);
   if (!location) return Update::missing;
+  const ObjectLockSupport* const objects = location->object_locks();
   Context ctx;
   ctx.cancellation = stop;
+  const auto in_doubt = [&] { return objects->may_recreate_on_replace(ctx) ? Update::recreated : Update::done; };
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
-    const FlaggedResult<bool> reply = location->compare_and_write(ctx, lock_token_text(stored), next);
+    const LockToken old = stored;
+    const int64_t left_ns = old.time_ns - Clock::system().wall_ns() + expire_ms_ * kNsPerMs;
+    const Deadline expiry = objects != nullptr ? Deadline::in_ns(left_ns) : Deadline::never();
+    const Deadline quick = Deadline::in_ms(kQuickRenewalMs);
+    // The first attempt ends with the token. During an outage, the read in resolve_mismatch() then waits for the store,
+    // so that the next attempt is quick and the lock survives.
+    Context limited = ctx;
+    if (attempt == 0) limited.deadline = expiry;
+    std::function<bool()> shows_removal;
+    FlaggedResult<bool> reply = false;
+    if (!limited.deadline.expired()) {
+      reply = location->compare_and_write(limited, lock_token_text(old), next, &shows_removal);
+    }
     // On some object stores, a delayed PUT could create the lock file again after we have released it, so check the
     // file in the background for a while.
     if (flags_of(reply).may_apply_late) watch(file);
+    if (!reply.has_value() && limited.deadline.expired()) reply = false;
     RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
       stored = next;
-      return Update::done;
+      return expiry.expired() && (quick.expired() || (shows_removal && shows_removal())) ? in_doubt() : Update::done;
     }
     RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch, resolve_mismatch(ctx, *location, stored, next.owner, exact));
     if (mismatch == Mismatch::missing) return Update::missing;
     if (mismatch == Mismatch::foreign) return Update::foreign;
+    // An earlier PUT that got no reply has been applied, perhaps after the expiry.
+    if (stored.time_ns != old.time_ns && expiry.expired() && in_doubt() == Update::recreated) return Update::recreated;
   }
   return lock_io_error({ErrorCode::would_block, file});
 }
@@ -633,7 +394,7 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
     pause_before_retry(attempt);
     if (location->backend->traits().has_implicit_directories()) {
       RAGFS_ASSIGN_OR_RETURN(const Update renewal, renew_if_half_expired(file, stored));
-      if (renewal != Update::done) return renewal;
+      if (renewal == Update::missing || renewal == Update::foreign) return renewal;
       ctx.deadline = usable_until(stored.time_ns, expire_ms_);
     }
     const Result<bool> reply = location->writer().compare_and_remove(ctx, location->within(), lock_token_text(stored));

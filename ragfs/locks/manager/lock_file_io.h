@@ -1,9 +1,8 @@
-// LockFileIo: reads and changes individual lock files, and searches for lock files that conflict with a lock.
+// LockFileIo: reads and changes individual lock files. LockSearch uses it to find those that conflict with a lock.
 //
 // Lock files are accessed directly in the backend, below the cache and the encryption. There is one exception: in a
 // backend with implicit directories (S3), creating or removing a lock file can make its parent directories appear or
 // disappear. These two operations then pass through the mount's cache, which invalidates the affected listings.
-// If the mount has a LockFileCache, that cache answers most reads of lock files without a request.
 // All paths are absolute paths of the mount table. FileLockStore, not this class, remembers which locks are held.
 // A tree lock covers a path and everything below it. An exact lock covers the path alone. "Upstream" is OpenViking's
 // own module, which uses the same lock files.
@@ -15,6 +14,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -52,17 +52,40 @@ struct LockTarget {
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
 class LockFileIo {
  public:
-  // How a search treats a stale token: delete it, skip it, or report it as a conflict.
-  enum class StaleTokens : uint8_t { remove, ignore, count };
   // The result of replace() and remove(). `foreign` means that the lock file holds another owner's token. If replace()
-  // was called with `exact`, it means any token other than the expected one.
-  enum class Update : uint8_t { done, missing, foreign };
+  // was called with `exact`, it means any token other than the expected one. After `recreated`, the file holds our
+  // token, but another process may have held the lock since the previous token expired.
+  enum class Update : uint8_t { done, missing, foreign, recreated };
+  struct Location {
+    Path path;
+    Mount mount;                          // the mount in table_ that contains `path`, with all its layers
+    std::shared_ptr<FileSystem> backend;  // the same mount's unwrapped backend, from backends_
+    // The path relative to the mount.
+    PathView within() const { return path.view().relative_to(mount.path); }
+    // Returns the file system that creates and removes lock files. Normally that is `backend`. Where directories are
+    // implicit (S3), a lock file can make its parent directories appear or disappear, and the cache must see that. The
+    // result is then the layer below the mount's StatsFileSystem, which includes the cache.
+    FileSystem& writer() const;
+    // May set `shows_removal` to the result of LockFileCache::begin_replacement().
+    FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next,
+                                          std::function<bool()>* shows_removal = nullptr) const;
+    std::shared_ptr<KernelLocks> kernel_locks() const;
+    const ObjectLockSupport* object_locks() const;  // nullptr unless the backend is an object store
+    std::shared_ptr<LockFileCache> cache() const;   // nullptr if the mount has no LockFileCache
+    // Reads lock files of this mount, through its LockFileCache if it has one.
+    std::vector<Result<Bytes>> read_many(std::span<const PathView> files, LockSource source) const;
+    // Whether the storage is known to enforce the condition of compare_and_remove(), so that the call can never remove
+    // a token other than the expected one.
+    bool enforces_removal_condition() const;
+  };
 
   // `table` is the instance's mount table, used for the changes that the cache must see. `backends` maps the same mount
   // points to the unwrapped backends. It contains only the shared mounts: those that other processes can reach.
   LockFileIo(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : table_(std::move(table)), backends_(std::move(backends)), expire_ms_(expire_ms) {}
 
+  // Returns the mount and the backend of `path`, or nullopt if `path` is invalid or other processes cannot reach it.
+  std::optional<Location> locate(std::string_view path) const;
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
   bool has_high_latency(std::string_view path) const;
@@ -75,10 +98,8 @@ class LockFileIo {
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
-  // These three methods ask the mount's LockFileCache: whether it may answer reads of `file`, whether this process has
-  // not read or created `file` recently, and which kind `path` last had. They return false or nothing if the mount has
-  // no such cache.
-  bool is_cached(std::string_view file) const;
+  // These two methods ask the mount's LockFileCache: whether this process has not read or created `file` recently, and
+  // which kind `path` last had. They return false or nothing if the mount has no such cache.
   bool is_new(std::string_view file) const;
   std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
   // Names of all entries of a directory, including lock files.
@@ -96,24 +117,21 @@ class LockFileIo {
   // `token`.
   HolderState holder_of(std::string_view file, const LockToken& token) const;
 
-  // Searches for another owner's lock on the path of any target, or for another owner's tree lock on an ancestor of
-  // such a path. Reads each lock file once. Skips a target's own lock file in two cases: if the target has
-  // `is_presumed_absent` set, or if we have created that file, which check_created() then reads.
-  // Errors: internal `lock I/O error: ...` as usual, and internal `invalid lock token: ...` if a lock file is damaged
-  // and not yet stale.
-  LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
-  // Searches for a lock of another owner strictly below `dir`. Does not descend into other mounts.
-  LockOutcome find_below(const std::string& dir, std::string_view owner, StaleTokens stale = StaleTokens::remove);
-  // Reads the lock files that this process has created for `targets`. Returns a conflict if one of them is missing or
-  // belongs to another owner.
-  LockOutcome check_created(std::span<const LockTarget> targets, std::string_view owner);
-  // Removes a lock file if it is stale. Returns whether the file is gone.
-  bool remove_if_stale(const std::string& file);
+  // Whether the token is stale although it may not have expired: this process has given it up, or the process that
+  // first acquired the lock still holds it and has provably exited. The exit of a process that got the token through a
+  // handoff does not make it stale. OpenViking delivers that process's job again, and the job then needs the token.
+  bool is_abandoned(const std::string& file, const LockToken& token);
+  // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
+  // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
+  // other's new token. Unless the storage enforces that condition, this method therefore first replaces `text` with a
+  // temporary token, which is a tree lock if `tree` is true. That conditional write selects the one process that may
+  // delete.
+  bool remove_stale(const Location& file, std::string_view text, bool tree);
   uint64_t stale_removed() const { return stale_removed_; }
   int64_t expire_ms() const { return expire_ms_; }
 
   // Returns nothing if the file is missing or contains no token.
-  Result<std::optional<LockToken>> read(const std::string& file) const;
+  Result<std::optional<LockToken>> read(const std::string& file, LockSource source = LockSource::storage) const;
   // In an object store, creates the missing directories above the lock file `file`, with make_marker_parents().
   Result<void> make_markers(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
@@ -133,9 +151,6 @@ class LockFileIo {
   // Makes the next read of `file` ask the backend instead of the LockFileCache. Call it before another process can take
   // over the token in that file.
   void forget_token(const std::string& file) const;
-  // Tells the invalidation log that `file` exists, so that other processes no longer presume its absence. In an object
-  // store, this rewrites the token `stored` as a mutation. Returns false if that fails or the file has another token.
-  bool announce(const std::string& file, const LockToken& stored);
   // Removes the lock file if it still belongs to the owner of `stored`.
   // After an error, this process normally treats the token as stale at once (abandoned_tokens.h). But if our DELETE may
   // still arrive and the object store may ignore its condition, the token is left to expire. This process could
@@ -148,61 +163,10 @@ class LockFileIo {
   void stop_watching() { abandoned_.stop(); }
 
  private:
-  struct Location {
-    Path path;
-    Mount mount;                          // the mount in table_ that contains `path`, with all its layers
-    std::shared_ptr<FileSystem> backend;  // the same mount's unwrapped backend, from backends_
-    // The path relative to the mount.
-    PathView within() const { return path.view().relative_to(mount.path); }
-    // Returns the file system that creates and removes lock files. Normally that is `backend`. Where directories are
-    // implicit (S3), a lock file can make its parent directories appear or disappear, and the cache must see that. The
-    // result is then the layer below the mount's StatsFileSystem, which includes the cache.
-    FileSystem& writer() const;
-    FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
-    std::shared_ptr<KernelLocks> kernel_locks() const;
-    const ObjectLockSupport* object_locks() const;  // nullptr unless the backend is an object store
-    std::shared_ptr<LockFileCache> cache() const;   // nullptr if the mount has no LockFileCache
-    // Reads lock files of this mount, through its LockFileCache if it has one.
-    std::vector<Result<Bytes>> read_many(std::span<const PathView> files) const;
-    // Whether the storage is known to enforce the condition of compare_and_remove(), so that the call can never remove
-    // a token other than the expected one.
-    bool enforces_removal_condition() const;
-  };
   // The reason why a compare-and-swap had no effect. After `transient`, the caller must retry it; resolve_mismatch()
   // may have updated the expected token.
   enum class Mismatch : uint8_t { transient, missing, foreign };
-  struct Candidate {
-    std::string file;
-    bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
-    bool must_exist = false;  // if this lock file is missing, report a conflict
-  };
 
-  // Returns the mount and the backend of `path`, or nullopt if `path` is invalid or other processes cannot reach it.
-  std::optional<Location> locate(std::string_view path) const;
-  bool is_link(std::string_view path) const;
-  // Reads the possible lock files `candidates`, and returns the first lock of another owner that conflicts.
-  LockOutcome check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
-  // Reads the possible lock files `candidates` on this thread, and returns the first conflict. Reads consecutive files
-  // of one mount in one call, which is one round trip on S3 and SQL.
-  LockOutcome check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
-  // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
-  LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
-                    StaleTokens stale);
-  // The part of check() that handles a conflicting lock. Returns the conflict, unless the token has expired and `stale`
-  // says to remove or ignore expired tokens. `token` is the result of parsing the file's content `text`.
-  LockOutcome conflict_unless_expired(const Location& file, std::string_view text, const Result<LockToken>& token,
-                                      StaleTokens stale);
-  // Removes a stale lock file, ignores it, or treats it as a conflict, as `stale` selects. `text` is the file's
-  // content. Returns true if the file no longer counts as a conflict.
-  bool dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale);
-  LockConflict conflict_with(const std::string& file, const LockToken& token) const;
-  Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
-  // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
-  // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
-  // other's new token. Unless the storage enforces that condition, this method therefore first replaces `text` with a
-  // temporary token, which is a tree lock if `tree` is true. That conditional write selects the one process that may
-  // delete.
-  bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
   // Call this after a request for the lock file `file` that may still be applied later. A background task then removes
   // the file if a token that this process has given up appears in it.
@@ -211,10 +175,6 @@ class LockFileIo {
   void watch(const std::string& file);
   // Marks `token`, and all others that its owner has written to `file` so far, as stale.
   void abandon_token(const std::string& file, const LockToken& token);
-  // Whether the token is stale although it may not have expired: this process has given it up, or the process that
-  // first acquired the lock still holds it and has provably exited. The exit of a process that got the token through a
-  // handoff does not make it stale. OpenViking delivers that process's job again, and the job then needs the token.
-  bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
   // An object store may ignore the condition of a DELETE, which could then remove the next holder's file. Our token
   // must therefore stay valid until the DELETE arrives. In an object store, this method first renews a token that is
@@ -236,6 +196,8 @@ class LockFileIo {
 
 // The maximum number of attempts of an operation on a lock file that another process is changing.
 inline constexpr int kMaxLockFileAttempts = 20;
+// Converts an error of the backend to the one that users of path locks get.
+std::unexpected<Error> lock_io_error(const Error& error);
 // Sleeps for `attempt` milliseconds.
 void pause_before_retry(int attempt);
 

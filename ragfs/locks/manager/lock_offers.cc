@@ -7,12 +7,13 @@ namespace ragfs {
 
 // Makes the LockFileCache forget the tokens of all lock files of `owner`, not only those of the lock set that is being
 // handed off. The process that takes over that lock set can also take over the owner's other lock files; see create().
+// For the same reason, none of these locks may rely on another one from now on.
 void FileLockStore::expect_adoption(const std::string& owner) {
-  std::vector<std::string> names;
+  std::vector<FilePtr> owned;
   {
     const MutexLock lock(mutex_);
     for (const auto& [key, file] : files_) {
-      if (file->owner == owner) names.push_back(file->name);
+      if (file->owner == owner) owned.push_back(file);
     }
     // Also remember in offered_names_ which lock files the receiver of the lock set will be told about. Take them from
     // grants_, because the receiver is also told about the files whose locks we have lost, and files_ lacks those.
@@ -20,7 +21,12 @@ void FileLockStore::expect_adoption(const std::string& owner) {
       for (const Reference& reference : at->second) offered_names_[owner].insert(reference.file->name);
     }
   }
-  for (const std::string& name : names) io_.forget_token(name);
+  for (const FilePtr& file : owned) {
+    io_.forget_token(file->name);
+    if (!io_.is_in_object_store(file->name)) continue;
+    const Exclusive exclusive(*this, *file);
+    detach_nested(*file);
+  }
 }
 
 // Creates the lock file. If an earlier handoff of a lock set named this file, the process that received the handoff can

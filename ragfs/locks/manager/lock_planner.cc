@@ -58,7 +58,8 @@ bool LockPlanner::try_choose_file(LockRequest& request) const {
   return kind.has_value();
 }
 
-LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
+LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner,
+                               std::string_view outer_path) const {
   std::vector<LockTarget> locked;            // a target's `file` is empty if try_choose_file() could not choose it
   std::vector<std::string> trees;            // the paths of tree locks that are known to be directories
   std::map<std::string_view, bool> parents;  // for each parent directory, whether it exists
@@ -83,12 +84,14 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   }
   const size_t threads = threads_for(requests);
   const auto find_below = [&](const std::vector<std::string>& dirs) {
-    return run_until_conflict(dirs.size(), threads, [&](size_t i) { return io_.find_below(dirs[i], owner); });
+    return run_until_conflict(dirs.size(), threads,
+                              [&](size_t i) { return search_.find_below(dirs[i], {.owner = owner}); });
   };
   // Search at and above the paths first, and below them only if that finds no conflict. A waiting caller then does not
   // list a whole tree on each poll while another holder has locked that tree.
   steps.emplace_back([&] {
-    const LockOutcome above = io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove);
+    const LockOutcome above = search_.find_at_or_above(
+        locked, {.owner = owner, .source = LockSource::cache_or_storage, .outer_path = outer_path});
     return is_free(above) ? find_below(trees) : above;
   });
   for (auto& parent : parents) {
@@ -165,26 +168,15 @@ Result<void> LockPlanner::make_directories(std::span<const LockTarget> targets, 
   return {};
 }
 
-LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
-                                 const std::function<void()>& read_ahead) const {
+LockOutcome LockPlanner::search(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
+                                std::string_view outer_path) const {
   std::vector<const LockTarget*> trees;
   for (const LockTarget& target : targets) {
     if (target.tree) trees.push_back(&target);
   }
-  const LockOutcome found = run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
-    return i == 0 ? io_.find_at_or_above(targets, owner, LockFileIo::StaleTokens::remove)
-                  : io_.find_below(trees[i - 1]->path, owner);
-  });
-  if (!is_free(found)) return found;
-  // Finally, check that our own lock files still exist. The holder of an enclosing tree lock may just have removed that
-  // tree, including its own lock file, so that the search above has missed its lock. Such a removal deletes our files
-  // first, so this check notices it.
-  // The callback `read_ahead` needs the lock, but may run in parallel with the check: if the check succeeds, we have
-  // held the lock since the end of the search.
-  return run_until_conflict(read_ahead ? 2 : 1, threads, [&](size_t i) {
-    if (i == 0) return io_.check_created(targets, owner);
-    read_ahead();
-    return LockOutcome();
+  const LockSearch::Query query{.owner = owner, .outer_path = outer_path};
+  return run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
+    return i == 0 ? search_.find_at_or_above(targets, query) : search_.find_below(trees[i - 1]->path, query);
   });
 }
 

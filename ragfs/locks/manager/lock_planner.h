@@ -1,13 +1,13 @@
 // LockPlanner: the steps of an acquisition that create no lock file. It chooses the files, prepares their directories,
 // and searches for conflicts.
 //
-// Exclusion depends on one rule: a process searches *after* it has created all its lock files (confirm()). If two
+// Exclusion depends on one rule: a process searches *after* it has created all its lock files (search()). If two
 // processes race, at least one of them then finds a file of the other. The steps within each phase need no order, so
 // they run in parallel in an object store.
 //
 // A process also searches before it creates its files (probe()). Without that search, a process whose request will be
 // refused would briefly create files in another holder's tree, and those files would block the locks that the holder
-// takes inside its tree.
+// takes inside its tree. Exclusion does not depend on that first search, so the LockFileCache may answer it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -17,7 +17,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/locks/manager/lock_file_io.h"
+#include "ragfs/locks/manager/lock_search.h"
 
 namespace ragfs {
 
@@ -32,8 +32,8 @@ class LockPlanner {
   size_t threads_for(std::span<const LockRequest> requests) const;
 
   // The first phase of an attempt: searches for conflicts before any lock file is created. Also fills in the `hints` of
-  // each request, and updates its `lock_path`.
-  LockOutcome probe(std::span<LockRequest> requests, std::string_view owner) const;
+  // each request, and updates its `lock_path`. `outer_path` is that of LockSearch::Query, here and in search().
+  LockOutcome probe(std::span<LockRequest> requests, std::string_view owner, std::string_view outer_path) const;
 
   // Returns the lock files that `request` needs: one for its path, and for a tree lock also one for each mount below
   // the path. Mounts that no other process can reach get no lock file.
@@ -43,10 +43,9 @@ class LockPlanner {
   // markers would no longer be created.
   // Errors: also those of creation_error().
   Result<void> make_directories(std::span<const LockTarget> targets, size_t threads) const;
-  // Searches for locks that conflict with `targets`, whose lock files have been created. Then checks that those lock
-  // files still exist. If `read_ahead` is set, it runs together with that check, in parallel if `threads` allows.
-  LockOutcome confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
-                      const std::function<void()>& read_ahead = {}) const;
+  // Searches the storage for locks that conflict with `targets`, whose lock files have been created.
+  LockOutcome search(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
+                     std::string_view outer_path = {}) const;
 
   // Returns the error to report if the backend fails to create the file of `target`.
   static Error creation_error(const Error& error, const LockTarget& target);
@@ -60,6 +59,7 @@ class LockPlanner {
   void add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const;
 
   LockFileIo& io_;
+  const LockSearch search_{io_};
 };
 
 }  // namespace ragfs

@@ -30,7 +30,7 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
     if (file->has_ended()) continue;
     file->on_removal_begun();
     removal.files_.push_back(file);
-    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
+    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr || !file->may_be_restored()) continue;
     RAGFS_RETURN_IF_ERROR(removal.guard(*file));
   }
   return removal;
@@ -56,7 +56,7 @@ Result<void> FileLockStore::Removal::guard(File& file) {
       file.guard = std::move(attached);
     }
     target.is_created = file.guard != nullptr;
-    const LockOutcome found = store_->io_.find_at_or_above({&target, 1}, file.owner, LockFileIo::StaleTokens::remove);
+    const LockOutcome found = store_->search_.find_at_or_above({&target, 1}, {.owner = file.owner});
     RAGFS_RETURN_IF_ERROR(found);
     if (target.is_created && !*found) return {};
   }
@@ -91,7 +91,7 @@ bool FileLockStore::Removal::remove_lock_files() {
     const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
     if (at != files_.end()) {
       own.push_back(*at);
-    } else if (!store_->io_.remove_if_stale(file)) {
+    } else if (!store_->search_.remove_if_stale(file)) {
       return false;
     }
   }

@@ -18,6 +18,9 @@ class ObjectLockSupport {
   // Whether the store is known to enforce the condition of compare_and_remove(). A late or repeated request then cannot
   // remove another token. Sends no request.
   virtual bool enforces_removal_condition() const = 0;
+  // Whether compare_and_write() may create a file that is removed during the call. May send requests to test the store,
+  // and returns true if that test fails.
+  virtual bool may_recreate_on_replace(const Context& ctx) const = 0;
   // Like compare_and_remove(), for a caller that already knows that the lock file holds `token`. Where possible, it
   // omits the GET that would compare the file's content before the DELETE.
   virtual FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) = 0;

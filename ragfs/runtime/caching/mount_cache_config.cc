@@ -79,8 +79,7 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
     config.probe_version = [root = services.local_root](PathView file) { return root->try_version_hash(file); };
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
-  if (mount.excludes_upstream && services.object_locks != nullptr)
-    config.logged_locks = {mount.backend, services.object_locks};
+  config.object_locks = {mount.backend, services.object_locks};
   config.on_outside_change = log_outside_changes(log, path);
   config.on_tree_scan_failure = log_tree_scan_failures(log, path);
   if (settings.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);

@@ -30,9 +30,6 @@ struct OpenedMount {
   // The end of the upgrade period, if there is one. Until that time, OpenViking's own module may write the storage too,
   // so every hit is revalidated.
   std::optional<Deadline> upgrade_period_end = {};
-  // True if OpenViking's own module, which does not use the invalidation log, cannot be writing the storage. That is
-  // known if the user has set `exclusive: true`, or if this process holds the lock of OpenViking's workspace.
-  bool excludes_upstream = false;
 
   // CacheManager::wrap() sets the next three fields. It is not called for a control backend, such as queuefs.
   std::shared_ptr<ReopeningFileSystem> cache = {};
