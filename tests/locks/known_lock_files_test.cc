@@ -23,10 +23,10 @@ class KnownLockFilesTest : public testing::Test {
   LockFileCache& table() { return cache().lock_files(); }
 
   // Returns the content of `file` or "absent", followed by " (GET)" if the store was read.
-  std::string read(std::string_view file = kFile) {
+  std::string read(std::string_view file = kFile, LockSource source = LockSource::cache_or_storage) {
     const uint64_t reads = process_->bucket->sent().lock_reads;
     const PathView path = P(file);
-    const Result<Bytes> content = table().read_many(*process_->storage, {&path, 1}).front();
+    const Result<Bytes> content = table().read_many(*process_->storage, {&path, 1}, source).front();
     const bool is_absent = !content && content.error().code == ErrorCode::not_found;
     const std::string result = content ? content->str() : is_absent ? "absent" : "error";
     return process_->bucket->sent().lock_reads == reads ? result : result + " (GET)";
@@ -82,7 +82,7 @@ TEST_F(KnownLockFilesTest, ABatchReadsOnlyItsUnknownFilesAndKeepsItsOrder) {
   create(*process_, "ours");
   EXPECT_EQ(read(files[3].text()), "absent (GET)");
   const uint64_t requests = bucket_.requests;
-  const std::vector<Result<Bytes>> results = table().read_many(*process_->storage, files);
+  const std::vector<Result<Bytes>> results = table().read_many(*process_->storage, files, LockSource::cache_or_storage);
   EXPECT_EQ(bucket_.requests - requests, 2U);
   EXPECT_EQ(results[0].value().view(), "theirs");
   EXPECT_EQ(results[1].value().view(), "ours");
@@ -124,32 +124,28 @@ TEST_F(KnownLockFilesTest, ACreationThatMayArriveAgainIsNotRemembered) {
   EXPECT_EQ(read(), "ours (GET)");
 }
 
-TEST_F(KnownLockFilesTest, AnUndisturbedRenewalAddsNothingToTheLog) {
-  create(*process_, "ours");
-  const Stamp before = cache().coordinator().view().now();
-  EXPECT_EQ(table().replace_token(*process_->storage, Context(), P(kFile), "ours", "renewed"), true);
-  EXPECT_EQ(read(), "renewed (GET)");
-  EXPECT_EQ(cache().coordinator().view().now(), before);
-}
-
-TEST_F(KnownLockFilesTest, NoAbsenceIsRememberedWhileALostRenewalCouldCreateTheFileAgain) {
-  create(other_, "theirs");
-  bucket_.only_fault = bucket_.requests + 2;  // the PUT, which follows a GET
-  EXPECT_EQ(other_.cache->lock_files().replace_token(*other_.storage, Context(), P(kFile), "theirs", "renewed"), true);
-  bucket_.in_transit.clear();
-  EXPECT_TRUE(other_.cache->remove_all(Context(), P("/a/d")));
-  EXPECT_EQ(read(), "absent (GET)");
-  EXPECT_EQ(read(), "absent (GET)");
-  pass_ms(SimulatedBucket::kLateApplyMs);
+TEST_F(KnownLockFilesTest, AReadOfTheStoreFindsAFileThatTheLogLacks) {
   expect_answers();
+  bucket_.put(/*process=*/3, std::string(kFile), "theirs");
+  EXPECT_EQ(read(), "absent");
+  EXPECT_EQ(read(kFile, LockSource::storage), "theirs (GET)");
+  EXPECT_EQ(read(), "theirs (GET)");
 }
 
-TEST_F(KnownLockFilesTest, ARenewalSucceedsWhileTheLogIsUnreachable) {
+TEST_F(KnownLockFilesTest, OurTokenIsReadOnceAfterTheMarkOfALockSet) {
   create(*process_, "ours");
-  logs_.disconnect(0, Deadline::never());
-  const Deadline next_renewal = Deadline::in_ms(kTokenLifetimeMs / 3);
-  EXPECT_EQ(table().replace_token(*process_->storage, Context(), P(kFile), "ours", "renewed"), true);
-  EXPECT_FALSE(next_renewal.expired());
+  cache().require_revalidation_of_contents(P("/a/d"));
+  EXPECT_EQ(read(), "ours (GET)");
+  EXPECT_EQ(read(), "ours");
+}
+
+TEST_F(KnownLockFilesTest, AReplacementForgetsOurTokenAndLearnsOfARemoval) {
+  create(*process_, "ours");
+  const std::function<bool()> shows_removal = table().begin_replacement(P(kFile));
+  EXPECT_EQ(read(), "ours (GET)");
+  EXPECT_FALSE(shows_removal());
+  EXPECT_TRUE(other_.cache->remove_all(Context(), P("/a/d")));
+  EXPECT_TRUE(shows_removal());
 }
 
 TEST_F(KnownLockFilesTest, AMissingDirectoryHasNoLockFilesUntilOneIsCreated) {
@@ -214,12 +210,6 @@ TEST_F(KnownLockFilesTest, ReadsTheStoreWhileTheLogIsUnreachable) {
   EXPECT_EQ(read(), "absent (GET)");
 }
 
-TEST_F(KnownLockFilesTest, CoversOnlyLockFiles) {
-  EXPECT_TRUE(table().covers(P(kFile)));
-  EXPECT_FALSE(table().covers(P("/a/d/f")));
-  EXPECT_FALSE(table().covers(P("/a/d/f.lock")));
-}
-
 TEST_F(KnownLockFilesTest, DoesNotAnswerInABypassedDirectory) {
   restart([](MountCacheConfig& mount) { mount.policy.bypass_prefixes = {"/a/d"}; });
   expect_no_answers();
@@ -227,16 +217,8 @@ TEST_F(KnownLockFilesTest, DoesNotAnswerInABypassedDirectory) {
   EXPECT_EQ(read("/a/.path.ovlock"), "absent");
 }
 
-TEST_F(KnownLockFilesTest, DoesNotAnswerUnlessAllWritersUseTheLog) {
-  restart([](MountCacheConfig& mount) { mount.logged_locks = nullptr; });
-  expect_no_answers();
-  restart([](MountCacheConfig& mount) { mount.exclusive = false; });
-  expect_no_answers();
-}
-
-TEST_F(KnownLockFilesTest, DoesNotAnswerDuringASuspension) {
-  expect_answers();
-  cache().coordinator().outside_changes().prolong();
+TEST_F(KnownLockFilesTest, DoesNotAnswerInASharedMount) {
+  restart([](MountCacheConfig& mount) { mount.use.shared = true; });
   expect_no_answers();
   EXPECT_FALSE(table().last_known_kind(P("/")).has_value());
 }

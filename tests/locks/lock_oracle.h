@@ -4,6 +4,8 @@
 // one. The token is "live" until it expires. The oracle reports these violations:
 // - overlap: a lock is granted, or passes a check, while a conflicting lock of another owner is held with a live token.
 // - missed loss: a check passes, although the token was absent or another process's adoption during the whole check.
+//   Or it passes although a slow renewal has created the file again after the token had expired.
+// - leak: a process renews a token although the adopter of that lock has released it.
 // - lost update: a holder has read a file and passed its check, but the bucket has other content.
 // - wrong delete: a DELETE for one token has removed the live token of the next holder.
 //
@@ -34,8 +36,11 @@ class LockOracle {
     int process = 0;
     std::string owner;
     std::vector<LockRequest> locks;
-    int64_t began_ns = 0;  // of the acquisition; 0 after an adoption, which does not search
+    int64_t began_ns = 0;            // of the acquisition; 0 after an adoption, which does not search
+    int64_t searched_ns = began_ns;  // a nested lock relies on the search of its outer lock
+    bool is_mutex = false;           // only an exact lock of a directory
     bool is_held = true;
+    bool was_recreated = false;
     std::vector<bool> has_token = {};         // for each lock
     std::vector<bool> is_lost_in_check = {};  // for each lock: it has been unusable since begin_check()
   };
@@ -43,9 +48,7 @@ class LockOracle {
   explicit LockOracle(BucketState& bucket) : bucket_(bucket) {
     bucket.on_change = [this] { observe(); };
     // observe() misses a revival during an acquisition, which a renewal in the background can cause.
-    bucket.on_recreation = [this](int process, std::string_view token) {
-      revivals_[std::string(parse_lock_token(token).value().owner_id())] = {.process = process};
-    };
+    bucket.on_recreation = std::bind_front(&LockOracle::on_recreation, this);
     bucket.on_wrong_delete = [this](const WrongDelete& request) { judge(request); };
   }
 
@@ -57,21 +60,23 @@ class LockOracle {
     Holding& holding = holdings_.emplace_back(std::move(granted));
     for (const LockRequest& lock : holding.locks) holding.has_token.push_back(!tokens_of(holding, lock).empty());
     holding.is_lost_in_check.resize(holding.locks.size());
-    // A disturbance may take the token after the last step of the acquisition, and before that returns.
-    find_overlaps(holding, /*needs_token=*/is_disturbed_since(holding.began_ns));
+    // A disturbance may take the token after the last step of the acquisition, and before that returns. The exact lock
+    // of a directory notices a removal by OpenViking's own module only at its first check.
+    const bool is_checked_later = holding.is_mutex && last_unlogged_removal_ns_ >= holding.began_ns;
+    find_overlaps(holding, /*needs_token=*/is_disturbed_since(holding.began_ns) || is_checked_later);
     return holding;
   }
   void on_offered(const Holding& holding) { offered_.insert(holding.owner); }
-  // The holder has renewed all its tokens, so its earlier renewals have been announced too.
-  void on_renewed(const Holding& holding) {
-    const auto revival = revivals_.find(holding.owner);
-    if (revival == revivals_.end() || revival->second.process != holding.process) return;
-    const bool is_only_holding = std::ranges::count(holdings_, holding.owner, &Holding::owner) == 1;
-    if (is_only_holding) on_revival_announced(holding.owner);
-  }
-  void on_revival_announced(const std::string& owner) {
-    int64_t& announced_ns = revivals_.at(owner).announced_ns;
-    announced_ns = std::min(announced_ns, now_ns());
+  void on_unlogged_removal() { last_unlogged_removal_ns_ = now_ns(); }
+  // `owners` have ended all their locks, and the last of their tokens was written before the wall clock time
+  // `ended_ns`.
+  void check_for_leaks(const std::set<std::string>& owners, int64_t ended_ns) {
+    for (const auto& [key, content] : bucket_.objects) {
+      const Result<LockToken> token = parse_lock_token(content);
+      if (!token || token->time_ns < ended_ns || !owners.contains(token->owner)) continue;
+      // The sender of a handoff cannot tell that its renewal has crossed both the adoption and the release.
+      if (!recreated_.contains(token->owner)) report("leak", key);
+    }
   }
 
   void begin_check(Holding& holding) {
@@ -79,6 +84,9 @@ class LockOracle {
   }
   void on_check_passed(const Holding& holding) {
     find_overlaps(holding, /*needs_token=*/true);
+    if (holding.was_recreated && !displaced_.contains({holding.process, holding.owner})) {
+      return report("missed loss", fmt::format("process {} has recreated an expired token", holding.process));
+    }
     // The intent of a running removal is missing from the log of a new epoch, so only its commit ends a known token.
     if (unlocked_removals_ > 0 && last_epoch_ns_ > first_removal_ns_ - 2 * kLeaseMs * kNsPerMs) return;
     // After a process has begun to remove a tree, it expects its lock files in that tree to be missing. It then cannot
@@ -116,10 +124,6 @@ class LockOracle {
   }
 
  private:
-  struct Revival {
-    int process = 0;
-    int64_t announced_ns = INT64_MAX;  // an upper bound
-  };
   struct StoredToken {
     LockToken token;
     int writer = 0;
@@ -146,6 +150,21 @@ class LockOracle {
     return tokens;
   }
 
+  void on_recreation(int process, std::string_view key, std::string_view replaced, int64_t sent_ns) {
+    const LockToken token = parse_lock_token(replaced).value();
+    const std::string owner(token.owner_id());
+    revivals_[owner] = now_ns();
+    recreated_.insert(owner);
+    if (is_live(token) || now_ns() - sent_ns <= 1'000 * kNsPerMs) return;
+    const auto is_in_file = [&](const LockRequest& lock) {
+      return key == key_of_path(directory_lock_path(lock.path)) || key == key_of_path(sidecar_lock_path(lock.path));
+    };
+    for (Holding& holding : holdings_) {
+      if (holding.process != process || holding.owner != owner) continue;
+      if (std::ranges::any_of(holding.locks, is_in_file)) holding.was_recreated = true;
+    }
+  }
+
   // Only an adopter adds a suffix to a token.
   bool may_use(const Holding& holding, const LockRequest& lock) const {
     return std::ranges::any_of(tokens_of(holding, lock), [&](const StoredToken& stored) {
@@ -160,7 +179,7 @@ class LockOracle {
       for (size_t i = 0; i < holding.locks.size(); ++i) {
         const std::vector<StoredToken> tokens = tokens_of(holding, holding.locks[i]);
         if (!holding.has_token[i] && !tokens.empty()) {
-          revivals_[holding.owner] = {.process = tokens.front().writer};
+          revivals_[holding.owner] = now_ns();
           disturb_until(now_ns());
         }
         holding.has_token[i] = !tokens.empty();
@@ -170,11 +189,11 @@ class LockOracle {
   }
 
   // Another process may take a conflicting lock before a revival, and neither holder notices that. An acquisition that
-  // begins after the revival was announced must find the token.
+  // begins after the revival must find the token.
   bool may_have_missed_revival(const Holding& a, const Holding& b) const {
     return std::ranges::any_of(std::array{&a, &b}, [&](const Holding* holding) {
       const auto revival = revivals_.find(holding->owner);
-      return revival != revivals_.end() && std::max(a.began_ns, b.began_ns) < revival->second.announced_ns;
+      return revival != revivals_.end() && std::max(a.searched_ns, b.searched_ns) <= revival->second;
     });
   }
 
@@ -208,11 +227,13 @@ class LockOracle {
   BucketState& bucket_;
   std::list<Holding> holdings_;
   std::set<std::string, std::less<>> offered_;       // the owners that another process may adopt
-  std::map<std::string, Revival> revivals_;          // the last one of each owner
+  std::map<std::string, int64_t> revivals_;          // the time of each owner's last one
+  std::set<std::string> recreated_;                  // the owners of the tokens that an If-Match PUT has created
   std::set<std::pair<int, std::string>> displaced_;  // each process and owner with locks in a tree that it removed
   int unlocked_removals_ = 0;                        // those that are running
   int64_t first_removal_ns_ = 0;                     // since then, some have been running
   int64_t last_epoch_ns_ = INT64_MIN;
+  int64_t last_unlogged_removal_ns_ = INT64_MIN;
   int64_t disturbed_until_ns_ = INT64_MIN;
   std::vector<std::string> violations_;
 };

@@ -1,4 +1,4 @@
-// One scenario or more for each rule of KnownLockFiles. With the rule, the oracle must find no violation. Without it,
+// One scenario or more for each rule of the lock files. With the rule, the oracle must find no violation. Without it,
 // in the mutated program (tests/mutants/README.md), the oracle must find one.
 #include <gtest/gtest.h>
 
@@ -21,38 +21,52 @@ class LockScenario : public LockWorld {
 
   bool has_pending_interruption() const { return !interruptions_.empty(); }
 
-  // --- The mount ---
+  // --- OpenViking's own module ---
 
-  void upstream_locks_during_a_suspension() {
-    processes[kA].cache->coordinator().outside_changes().prolong();
-    lock_beside_upstream(kA);
+  void upstream_locks_a_tree_after_a_search() {
+    search(kA, file_);
+    EXPECT_TRUE(acquire_as_upstream(tree_lock_.front()));
+    acquire(kA, file_lock_);
   }
-  void upstream_locks_beside_a_process_that_must_search() { lock_beside_upstream(kC); }
+  void upstream_removes_its_tree_during_the_search() { check(acquire_during_a_removal_by_upstream(file_lock_)); }
+  void upstream_removes_its_tree_during_the_search_of_a_mutex() { check(acquire_during_a_removal_by_upstream(mutex_)); }
+  void upstream_locks_the_removed_mutex() {
+    const Held held = acquire_during_a_removal_by_upstream(mutex_);
+    EXPECT_TRUE(acquire_as_upstream(tree_lock_.front()));
+    release(held);
+  }
+  void upstream_writes_during_the_search() {
+    const std::vector<LockRequest> files = {of_lock_set(file_, false), of_lock_set("/m/a/d/g", false)};
+    const Held first = acquire(kA, files);
+    EXPECT_TRUE(increment(first, file_));
+    release(first);
+    const Held tree = acquire_as_upstream(tree_lock_.front());
+    interrupt({kA, Verb::get, tree_key_}, [&] {
+      pass_ms(100);
+      upstream.increment(file_);
+      release(tree);
+    });
+    EXPECT_TRUE(increment(acquire(kA, files), file_));
+  }
 
-  // --- Absences ---
+  // --- Nested locks ---
 
-  void tree_is_locked_after_a_search() {
-    search(kB, file_);
-    acquire(kA, tree_lock_);
-    acquire(kB, file_lock_);
+  void outer_lock_is_removed_before_the_nested_one() {
+    const Held outer = acquire(kA, mutex_);
+    search(kA, file_);
+    remove_unlocked(kB, dir_);
+    EXPECT_TRUE(acquire_as_upstream(of_lock_set("/m/a", true)));
+    acquire(kA, file_lock_, outer);
   }
-  void tree_is_locked_before_the_reply_of_a_search() {
-    interrupt({kB, Verb::get, tree_key_, /*is_reply=*/true}, [this] { acquire(kA, tree_lock_); });
-    search(kB, file_);
-    acquire(kB, file_lock_);
+  void outer_lock_is_released_during_the_search_of_upstream() {
+    end_outer_lock_during_the_search_of_upstream([this](const Held& outer) { release(outer); });
   }
-  void tree_is_locked_at_the_end_of_an_epoch() {
-    search(kB, file_);
-    acquire(kA, tree_lock_);
-    begin_epoch();
-    pass_ms(3 * kLeaseMs);
-    acquire(kB, file_lock_);
-  }
-  void file_has_the_name_of_a_locked_tree() {
-    const std::string path = "/m/a/n";
-    increment(acquire(kA, {of_lock_set(path, true)}), path);
-    EXPECT_TRUE(processes[kB].table->read(Context(), PathView::from_normal(path), 0, 0));
-    hold_automatic(kB, path, /*tree=*/false);
+  void outer_lock_is_adopted_during_the_search_of_upstream() {
+    end_outer_lock_during_the_search_of_upstream([this](const Held& outer) {
+      const Held adopted = adopt(kB, describe_for_handoff(outer));
+      EXPECT_TRUE(adopted);
+      release(adopted);
+    });
   }
 
   // --- Our own token ---
@@ -80,23 +94,19 @@ class LockScenario : public LockWorld {
     check(held);
   }
   void token_is_removed_before_the_commit_of_its_creation() {
+    const Held outer = acquire(kA, mutex_);
     interrupt({kA, Verb::create, file_key_, /*is_reply=*/true}, [this] { remove_as_stale(kC, file_key_); });
-    check(acquire(kA, file_lock_));
+    check(acquire(kA, file_lock_, outer));
   }
 
   // --- Renewals and adoptions ---
 
-  void exact_lock_becomes_a_tree_lock() {
-    const Held outer = acquire(kA, {of_lock_set(dir_, false)});
-    search(kB, file_);
-    EXPECT_TRUE(acquire(kA, tree_lock_, outer));
-    acquire(kB, file_lock_);
-  }
-  void adopter_makes_our_parked_lock_a_tree_lock() {
-    const Held held = acquire(kA, {of_lock_set(dir_, false)});
-    hand_off(held);
-    EXPECT_TRUE(acquire(kB, tree_lock_, adopt(kB, handoff_of(held))));
-    acquire(kA, file_lock_);
+  void holder_checks_after_the_adoption_of_a_shared_file() {
+    const Held held = acquire(kA, file_lock_);
+    const Held second = acquire(kA, file_lock_, held);
+    hand_off(second);
+    EXPECT_TRUE(adopt(kB, handoff_of(second)));
+    check(held);
   }
   void holder_checks_after_an_early_adoption() {
     const Held held = acquire(kA, file_lock_);
@@ -119,38 +129,29 @@ class LockScenario : public LockWorld {
     release(again);
   }
 
-  // --- Lock files that an If-Match PUT creates again ---
-
-  void renewal_recreates_a_file_that_a_search_found_absent() {
-    recreate_tree_lock([this] {
-      remove_unlocked(kB, dir_);
-      search(kB, file_);
-    });
+  void tree_is_removed_after_a_finished_handoff() {
+    const Held held = acquire(kA, tree_lock_);
+    const LockHandoff handoff = describe_for_handoff(held);
+    hand_off(held);
+    release(adopt(kB, handoff));
+    const Held above = acquire(kA, {of_lock_set("/m/a", true)});
+    EXPECT_TRUE(remove_locked(above, "/m/a"));
+    release(above);
+    const int64_t ended_ns = Clock::system().wall_ns();
+    bucket.put(SimulatedUpstream::kProcess, key_of_path(file_), "0");
+    pass_ms(kTokenLifetimeMs);
+    oracle.check_for_leaks({handoff.owner_id}, ended_ns);
   }
-  void renewal_recreates_a_directory_that_a_listing_found_missing() {
-    recreate_tree_lock([this] {
-      remove_unlocked(kB, dir_);
-      list(kB, "/m/a");
-    });
-  }
-  void adoption_recreates_a_released_file() {
-    const Held held = acquire(kB, tree_lock_);
-    interrupt({kC, Verb::replace, tree_key_}, [&] {
-      release(held);
-      search(kB, file_);
-    });
-    EXPECT_TRUE(adopt(kC, describe_for_handoff(held)));
-    oracle.on_revival_announced(held->holding.owner);
-    acquire(kB, file_lock_);
-  }
-  // The outage makes the announcement of KnownLockFiles::replace_token() fail.
-  void renewal_recreates_a_stale_file_during_an_outage_of_the_log() {
-    recreate_tree_lock([this] {
+  void holder_is_paused_inside_a_renewal() {
+    const Held held = acquire(kA, file_lock_);
+    interrupt({kA, Verb::arrival, file_key_}, [this] {
       pass_ms(kTokenLifetimeMs + 1'000);
-      release(acquire(kB, file_lock_));
-      search(kB, file_);
-      logs.disconnect(kC, Deadline::in_ms(3'000));
+      EXPECT_FALSE(acquire_as_upstream(file_lock_.front()));  // removes the stale token
+      release(acquire_as_upstream(file_lock_.front()));
     });
+    renew(held);
+    EXPECT_EQ(bucket.recreated, 1U);
+    check(held);
   }
 
   // --- Releases ---
@@ -187,7 +188,7 @@ class LockScenario : public LockWorld {
     const Held first = acquire(kA, file_lock_);
     EXPECT_TRUE(increment(first, file_));
     release(first);
-    bucket.put(kOtherProgram, key_of_path(file_), "100");
+    bucket.put(SimulatedUpstream::kProcess, key_of_path(file_), "100");
     EXPECT_TRUE(increment(acquire(kA, file_lock_), file_));
   }
 
@@ -196,7 +197,6 @@ class LockScenario : public LockWorld {
   static constexpr int kA = 0;
   static constexpr int kB = 1;
   static constexpr int kC = 2;
-  static constexpr int kOtherProgram = 3;
 
   // Runs `action` once, at the first such `event` after the earlier interruptions.
   void interrupt(RequestEvent event, std::function<void()> action) {
@@ -209,27 +209,35 @@ class LockScenario : public LockWorld {
     action();
   }
 
-  // OpenViking's own module does not use the log.
-  void lock_beside_upstream(int process) {
-    search(process, file_);
-    bucket.put(kOtherProgram, tree_key_, lock_token_text({"upstream", Clock::system().wall_ns(), true}));
-    oracle.on_granted({kOtherProgram, "upstream", tree_lock_, LockOracle::now_ns()});
-    acquire(process, file_lock_);
+  // The removal deletes the tree's lock file before the search reads it, and our own file with it.
+  Held acquire_during_a_removal_by_upstream(const std::vector<LockRequest>& locks) {
+    search(kA, file_);
+    list(kA, "/m/a");
+    const Held tree = acquire_as_upstream(of_lock_set("/m/a", true));
+    interrupt({kA, Verb::get, "/a/.path.ovlock"}, [&] { remove_as_upstream(tree); });
+    return acquire(kA, locks);
+  }
+
+  // Upstream lists its tree before the nested file exists, and reads the outer lock's file a second later.
+  void end_outer_lock_during_the_search_of_upstream(const std::function<void(const Held&)>& end) {
+    Held outer;
+    std::optional<Thread> holder;
+    interrupt({SimulatedUpstream::kProcess, Verb::create, "/a/.path.ovlock"}, [&] { outer = acquire(kA, mutex_); });
+    interrupt({SimulatedUpstream::kProcess, Verb::get, tree_key_}, [&] {
+      holder.emplace("holder", [&] {
+        EXPECT_TRUE(acquire(kA, file_lock_, outer));
+        end(outer);
+      });
+      pass_ms(1'000);
+    });
+    search(kA, file_);
+    acquire_as_upstream(of_lock_set("/m/a", true));
   }
 
   // A process does this to a valid token if its clock is ahead.
   void remove_as_stale(int process, const std::string& key) {
     const std::string token = bucket.content_of(key).value();
     EXPECT_EQ(processes[process].cache->compare_and_remove(Context(), PathView::from_normal(key), token), true);
-  }
-
-  // `remove_file` runs between the GET and the PUT of a renewal. B then tries to lock a file in the tree.
-  void recreate_tree_lock(std::function<void()> remove_file) {
-    const Held held = acquire(kC, tree_lock_);
-    interrupt({kC, Verb::replace, tree_key_}, std::move(remove_file));
-    renew(held);
-    EXPECT_EQ(bucket.recreated, 1U);
-    acquire(kB, file_lock_);
   }
 
   void remove_tree_and_lock_file() {
@@ -240,6 +248,7 @@ class LockScenario : public LockWorld {
   const std::string dir_ = "/m/a/d";
   const std::string file_ = "/m/a/d/f";
   const std::vector<LockRequest> tree_lock_ = {of_lock_set(dir_, true)};
+  const std::vector<LockRequest> mutex_ = {of_lock_set(dir_, false)};
   const std::vector<LockRequest> file_lock_ = {of_lock_set(file_, false)};
   const std::string tree_key_ = key_of_path(directory_lock_path(dir_));
   const std::string file_key_ = key_of_path(sidecar_lock_path(file_));
@@ -258,31 +267,32 @@ struct LockRule {
 std::vector<LockRule> lock_rules() {
   using S = LockScenario;
   return {
-      {"table_needs_exclusive_mount", "overlap", {&S::upstream_locks_during_a_suspension}},
-      {"table_needs_logged_writers", "overlap", {&S::upstream_locks_beside_a_process_that_must_search}},
+      {"search_reads_store", "overlap", {&S::upstream_locks_a_tree_after_a_search}, Found::also_at_random},
+      {"token_is_read_from_store",
+       "",
+       {&S::upstream_removes_its_tree_during_the_search, &S::upstream_removes_its_tree_during_the_search_of_a_mutex,
+        &S::upstream_locks_the_removed_mutex}},
+      {"revalidation_follows_search", "lost update", {&S::upstream_writes_during_the_search}},
+      {"nested_lock_checks_outer", "overlap", {&S::outer_lock_is_removed_before_the_nested_one}},
+      {"outer_lock_outlasts_skipped_search",
+       "overlap",
+       {&S::outer_lock_is_released_during_the_search_of_upstream,
+        &S::outer_lock_is_adopted_during_the_search_of_upstream}},
+      {"offered_file_is_not_restored", "leak", {&S::tree_is_removed_after_a_finished_handoff}, Found::also_at_random},
+      {"paused_renewal_gives_up", "missed loss", {&S::holder_is_paused_inside_a_renewal}, Found::also_at_random},
       {"table_polls_log", "missed loss", {&S::holder_checks_during_an_unlocked_removal}},
-      {"absence_stamp_before_get", "overlap", {&S::tree_is_locked_before_the_reply_of_a_search}, Found::also_at_random},
-      {"absence_ends_with_intent", "overlap", {&S::tree_is_locked_after_a_search}, Found::also_at_random},
-      {"absence_ends_with_epoch", "overlap", {&S::tree_is_locked_at_the_end_of_an_epoch}, Found::also_at_random},
-      {"cached_file_proves_no_absence", "overlap", {&S::file_has_the_name_of_a_locked_tree}},
       {"token_ends_with_intent", "missed loss", {&S::token_is_removed_after_the_grant}},
       {"token_ends_with_subtree",
        "missed loss",
        {&S::holder_checks_after_an_unlocked_removal, &S::holder_checks_after_an_unlocked_move},
        Found::also_at_random},
       {"token_needs_undisturbed_commit", "missed loss", {&S::token_is_removed_before_the_commit_of_its_creation}},
-      {"foreign_token_is_read", "overlap", {&S::exact_lock_becomes_a_tree_lock}},
-      {"token_ends_with_renewal", "overlap", {&S::adopter_makes_our_parked_lock_a_tree_lock}},
+      {"token_ends_with_renewal", "missed loss", {&S::holder_checks_after_the_adoption_of_a_shared_file}},
       {"token_ends_with_offer",
        "",
        {&S::holder_checks_after_an_early_adoption, &S::holder_releases_after_an_early_adoption},
        Found::also_at_random},
       {"offer_covers_new_token", "wrong delete", {&S::old_handoff_adopts_a_file_that_was_created_anew}},
-      {"replacement_is_announced",
-       "overlap",
-       {&S::renewal_recreates_a_file_that_a_search_found_absent,
-        &S::renewal_recreates_a_directory_that_a_listing_found_missing, &S::adoption_recreates_a_released_file}},
-      {"gap_is_announced", "overlap", {&S::renewal_recreates_a_stale_file_during_an_outage_of_the_log}},
       {"delete_checks_log", "wrong delete", {&S::path_is_locked_again_before_the_release}, Found::also_at_random},
       {"delete_checks_under_intent_lock",
        "wrong delete",

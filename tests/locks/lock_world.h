@@ -1,4 +1,4 @@
-// LockWorld: three simulated processes on one bucket, with operations that report their results to a LockOracle.
+// LockWorld: three simulated processes and a SimulatedUpstream on one bucket. Its operations report to a LockOracle.
 //
 // An operation that takes a `Held` does nothing if that is nullptr, so a caller need not know whether it was granted.
 // Thread safety: all threads must be controlled by the scheduler of this object.
@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "tests/locks/lock_oracle.h"
+#include "tests/locks/simulated_upstream.h"
 #include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
@@ -29,6 +30,7 @@ class LockWorld {
     LockOracle::Holding& holding;
     LockSetRef lock_set = {};
     std::optional<LockManager::Hold> automatic = {};
+    std::optional<SimulatedUpstream::Lock> of_upstream = {};
   };
   using Held = std::shared_ptr<HeldLocks>;
 
@@ -51,7 +53,11 @@ class LockWorld {
     const int64_t began_ns = LockOracle::now_ns();
     const auto lock_set = manager(process).acquire(locks, timeout_ms, outer ? outer->lock_set.lease_ref : "");
     if (!lock_set) return nullptr;
-    return std::make_shared<HeldLocks>(oracle.on_granted({process, lock_set->owner_id, locks, began_ns}), *lock_set);
+    const bool is_nested = outer && is_descendant(locks.front().path, outer->holding.locks.front().path);
+    const bool is_mutex = locks.size() == 1 && !locks[0].tree && lock_set->lock_paths[0].ends_with(kDirectoryLock);
+    const int64_t searched_ns = is_nested ? outer->holding.searched_ns : began_ns;
+    return std::make_shared<HeldLocks>(
+        oracle.on_granted({process, lock_set->owner_id, locks, began_ns, searched_ns, is_mutex}), *lock_set);
   }
 
   Held hold_automatic(int process, const std::string& path, bool tree) {
@@ -63,17 +69,29 @@ class LockWorld {
                                        *std::move(hold));
   }
 
+  Held acquire_as_upstream(const LockRequest& request) {
+    const int64_t began_ns = LockOracle::now_ns();
+    const std::optional<SimulatedUpstream::Lock> lock = upstream.acquire(request);
+    if (!lock) return nullptr;
+    LockOracle::Holding& holding = oracle.on_granted({SimulatedUpstream::kProcess, lock->owner, {request}, began_ns});
+    return std::make_shared<HeldLocks>(holding, LockSetRef(), std::nullopt, lock);
+  }
+  void remove_as_upstream(const Held& held) {
+    upstream.remove_tree(held->holding.locks.front().path);
+    oracle.on_unlogged_removal();
+    release(held);
+  }
+
   void release(const Held& held) {
     if (!held) return;
     held->holding.is_held = false;
     if (held->automatic) return held->automatic.reset();
+    if (held->of_upstream) return upstream.release(*held->of_upstream);
     (void)manager_of(held).release(held->lock_set.lease_ref, held->lock_set.ownership_ref);
   }
 
   void renew(const Held& held) {
-    if (!held) return;
-    const Result<LockStatus> status = manager_of(held).refresh(held->lock_set.lease_ref, held->lock_set.ownership_ref);
-    if (status == LockStatus::held) oracle.on_renewed(held->holding);
+    if (held) (void)manager_of(held).refresh(held->lock_set.lease_ref, held->lock_set.ownership_ref);
   }
 
   // Does the check that precedes a mutation. If it passes, calls `work` with the context for that mutation.
@@ -179,6 +197,7 @@ class LockWorld {
  public:
   BucketState bucket;
   LockOracle oracle{bucket};
+  SimulatedUpstream upstream{bucket};
   SimulatedLogs logs;
   SimulatedProcess processes[3];
 };

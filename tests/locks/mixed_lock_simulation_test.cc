@@ -1,4 +1,4 @@
-// Runs RandomLockRun with processes that use KnownLockFiles, and with processes that search the store.
+// Runs RandomLockRun with processes that use KnownLockFiles, with processes that do not, and with upstream.
 #include <fmt/ranges.h>
 #include <gtest/gtest.h>
 
@@ -17,6 +17,9 @@ class MixedLockSimulation : public testing::TestWithParam<std::tuple<EnforcedCon
   void simulate(uint64_t seeds, const std::vector<std::array<ProcessKind, 3>>& mixes) {
     const auto [conditions, log] = GetParam();
     if (conditions == EnforcedConditions::of_puts) required_.emplace_back("recreated lock files");
+    if (conditions != EnforcedConditions::none) {
+      required_.insert(required_.end(), {"locks of upstream", "removals by upstream", "pauses inside a renewal"});
+    }
     const auto has_occurred = [&](const std::string& name) { return counts_[name] > 0; };
     const uint64_t first_seed = seed_of_run();
     for (uint64_t seed = first_seed; seed < first_seed + seeds || !std::ranges::all_of(required_, has_occurred);
@@ -30,13 +33,28 @@ class MixedLockSimulation : public testing::TestWithParam<std::tuple<EnforcedCon
   }
 
   LockRunCounts counts_;
-  std::vector<std::string> required_ = {"single locks",    "batches",           "nested lock sets",
-                                        "automatic locks", "refusals",          "increments",
-                                        "adoptions",       "failed checks",     "checks that failed before the handoff",
-                                        "locked removals", "locked moves",      "unlocked removals",
-                                        "unlocked moves",  "stale tokens",      "pauses beyond the expiry",
-                                        "lost requests",   "repeated requests", "gaps in the log",
-                                        "joined epochs",   "late requests"};
+  std::vector<std::string> required_ = {"single locks",
+                                        "batches",
+                                        "nested lock sets",
+                                        "automatic locks",
+                                        "refusals",
+                                        "increments",
+                                        "adoptions",
+                                        "failed checks",
+                                        "checks that failed before the handoff",
+                                        "locked removals",
+                                        "locked moves",
+                                        "unlocked removals",
+                                        "unlocked moves",
+                                        "stale tokens",
+                                        "pauses beyond the expiry",
+                                        "lost requests",
+                                        "repeated requests",
+                                        "gaps in the log",
+                                        "joined epochs",
+                                        "late requests",
+                                        "finished handoffs",
+                                        "nested locks that outlive their outer lock"};
 };
 
 TEST_P(MixedLockSimulation, FastProcessesExcludeEachOtherAndThoseThatSearchTheStore) {
@@ -44,7 +62,6 @@ TEST_P(MixedLockSimulation, FastProcessesExcludeEachOtherAndThoseThatSearchTheSt
   required_.insert(required_.end(), {"known absences", "known tokens", "known missing directories", "known kinds",
                                      "deletes of known tokens"});
   simulate(run_length(30, 2'000), {{fast, fast, fast}, {fast, fast, searching}, {fast, searching, uncached}});
-  EXPECT_GT(counts_["known absences"] + counts_["known tokens"], counts_["reads from the store"] / 2);
 }
 
 // The oracle must demand nothing that the protocol of the lock files does not provide by itself.

@@ -6,6 +6,7 @@
 
 #include <deque>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -37,8 +38,15 @@ class RandomLockRun {
           for (int turn = 0; turn < kTurns; ++turn) take_turn(process);
         });
       }
+      // A store without conditions excludes only the processes that have a common log.
+      if (has_upstream_ && world_.bucket.conditions != EnforcedConditions::none) {
+        threads.emplace_back("upstream", [this] {
+          for (int turn = 0; turn < 2 * kTurns; ++turn) take_turn_as_upstream();
+        });
+      }
     }
     world_.bucket.on_request = nullptr;
+    check_finished_handoffs();
     count_requests();
     return world_.oracle.violations();
   }
@@ -80,13 +88,15 @@ class RandomLockRun {
 
   // The time between the GET and the PUT of a renewal or an adoption gets more faults than the other points.
   void inject_fault(const RequestEvent& event) {
-    const bool is_replacing = event.verb == Verb::replace && !event.is_reply;
-    if (has_stops_ && count("pauses beyond the expiry", one_in(is_replacing ? 12 : 1'500))) {
+    if (event.process == SimulatedUpstream::kProcess) return;
+    const bool is_replacing = (event.verb == Verb::replace && !event.is_reply) || event.verb == Verb::arrival;
+    if (has_stops_ && count("pauses beyond the expiry", one_in(is_replacing ? 20 : 1'500))) {
+      count("pauses inside a renewal", event.verb == Verb::arrival);
       world_.stop_beyond_expiry(event.process);
     }
     if (has_log_faults_ && one_in(800)) world_.begin_epoch();
     if (has_log_faults_ && one_in(200)) world_.logs.trim();
-    if (one_in(is_replacing ? 4 : 100)) pass_up_to_ms(1'500);
+    if (one_in(is_replacing ? 8 : 100)) pass_up_to_ms(1'500);
   }
 
   void take_turn(int process) {
@@ -96,8 +106,31 @@ class RandomLockRun {
     if (has_unlocked_removals_ && one_in(6)) remove_unlocked(process);
     const Held held = !handoffs_.empty() && !one_in(3) ? adopt(process) : acquire(process);
     if (!held) return pass_up_to_ms(has_stops_ && one_in(3) ? 15'000 : 500);
-    for (uint64_t steps = random_u64() % 4; steps > 0; --steps) use(held);
-    finish(held);
+    for (uint64_t steps = random_u64() % 4; steps > 0 && held->holding.is_held; --steps) use(held);
+    if (held->holding.is_held) finish(held);
+  }
+
+  void take_turn_as_upstream() {
+    pass_up_to_ms(has_stops_ ? 4'000 : 1'000);
+    const LockRequest& lock = any_of(lock_sets_).front();
+    const Held held = world_.acquire_as_upstream(lock);
+    if (!count("locks of upstream", held != nullptr)) return;
+    pass_up_to_ms(500);
+    if (count("removals by upstream", lock.tree && one_in(3))) return world_.remove_as_upstream(held);
+    const std::string& file = any_of(files_);
+    if (find_cover(held->holding.locks, {file, false}) != nullptr) world_.upstream.increment(file);
+    world_.release(held);
+  }
+
+  // Creates all directories again, and waits for the next renewals.
+  void check_finished_handoffs() {
+    std::erase_if(finished_, [this](const std::string& owner) { return offers_[owner] > 1; });
+    if (finished_.empty()) return;
+    counts_["finished handoffs"] += finished_.size();
+    const int64_t ended_ns = Clock::system().wall_ns();
+    for (const std::string& file : files_) world_.bucket.put(SimulatedUpstream::kProcess, key_of_path(file), "0");
+    pass_ms(kTokenLifetimeMs / 2);
+    world_.oracle.check_for_leaks(finished_, ended_ns);
   }
 
   void remove_unlocked(int process) {
@@ -136,7 +169,7 @@ class RandomLockRun {
     if (held->automatic) return;
     if (one_in(5)) world_.renew(held);
     if (one_in(3)) use_nested(held);
-    count(world_.check(held) ? "passed checks" : "failed checks");
+    if (held->holding.is_held) count(world_.check(held) ? "passed checks" : "failed checks");
   }
 
   void use_nested(const Held& outer) {
@@ -148,6 +181,11 @@ class RandomLockRun {
     const LockRequest& lock = nested->holding.locks.back();
     if (std::ranges::count(files_, lock.path) > 0) count("increments", world_.increment(nested, lock.path));
     pass_up_to_ms(1'000);
+    if (count("nested locks that outlive their outer lock", one_in(4))) {
+      world_.release(outer);
+      pass_up_to_ms(1'000);
+      world_.check(nested);
+    }
     world_.release(nested);
   }
 
@@ -165,9 +203,11 @@ class RandomLockRun {
     }
     if (one_in(2)) pass_up_to_ms(2'000);  // only the release itself can notice a loss in this time
     world_.release(held);
+    if (held->holding.began_ns == 0) finished_.insert(held->holding.owner);
   }
 
   void hand_off(const Held& held) {
+    ++offers_[held->holding.owner];
     handoffs_.push_back(world_.describe_for_handoff(held));
     if (one_in(2)) {
       pass_up_to_ms(1'500);
@@ -182,6 +222,7 @@ class RandomLockRun {
   const bool has_stops_ = one_in(3);
   const bool has_unlocked_removals_ = one_in(3);
   const bool has_log_faults_ = one_in(3);
+  const bool has_upstream_ = one_in(2);
   // The directory /m/a/n is missing at first.
   const std::vector<std::string> files_ = {"/m/a/d/f", "/m/a/d/g", "/m/a/e", "/m/a/n/f"};
   const std::vector<std::string> trees_ = {"/m/a/d", "/m/a/d", "/m/a/n", "/m/a"};
@@ -198,6 +239,8 @@ class RandomLockRun {
       {of_lock_set("/m/a/e", false), of_lock_set("/m/a/n/f", false)},
       {of_lock_set("/m/a/d", true), of_lock_set("/m/a/n", true)}};
   std::deque<LockHandoff> handoffs_;
+  std::map<std::string, int> offers_;  // the number of handoffs of each owner
+  std::set<std::string> finished_;     // the owners whose adopted locks were released
 };
 
 }  // namespace ragfs

@@ -34,7 +34,8 @@ inline constexpr const char* kStoreNames[] = {"without_conditions", "with_put_co
 
 // A point at which a test may stop a process, or let other processes act.
 struct RequestEvent {
-  enum class Verb : uint8_t { get, other_query, create, replace, erase, intent };  // `intent` is sent to the log
+  // `intent` is sent to the log. `arrival` follows `replace`, when the process can no longer hold the PUT back.
+  enum class Verb : uint8_t { get, other_query, create, replace, arrival, erase, intent };
 
   int process = 0;
   Verb verb = Verb::get;
@@ -84,7 +85,8 @@ struct BucketState {
   std::map<int, Deadline> stopped_until = {};                // a process sends no request until then, and gets no reply
   std::function<void(const RequestEvent&)> on_request = {};
   std::function<void()> on_change = {};
-  std::function<void(int process, std::string_view token)> on_recreation = {};
+  // `replaced` is the token that the PUT expected, and `sent_ns` is the monotonic time after its GET.
+  std::function<void(int process, std::string_view key, std::string_view replaced, int64_t sent_ns)> on_recreation = {};
   std::function<void(const WrongDelete&)> on_wrong_delete = {};
   uint64_t requests = 0;
   uint64_t lost = 0;  // requests and replies
@@ -236,6 +238,7 @@ class SimulatedBucket final : public Backend, private ObjectLockSupport {
     return kind;
   }
   bool enforces_removal_condition() const override { return state_.conditions == EnforcedConditions::all; }
+  bool may_recreate_on_replace(const Context& /*ctx*/) const override { return !enforces_removal_condition(); }
 
   FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) override {
     ++sent_.deletes_without_get;
@@ -288,6 +291,7 @@ class SimulatedBucket final : public Backend, private ObjectLockSupport {
     if (ctx.locks.intent != nullptr) RAGFS_RETURN_IF_ERROR(ctx.locks.intent->confirm(ctx.deadline));
     RAGFS_RETURN_IF_ERROR(check_lock(ctx));
     if (ctx.deadline.expired()) return fail(ErrorCode::unavailable, "the deadline has passed");
+    if (verb == Verb::replace && apply_late) state_.reach({process_, Verb::arrival, key, /*is_reply=*/false});
     ++state_.requests;
     sent_.keys.emplace(key);
     const bool is_lost = state_.only_fault ? state_.requests == *state_.only_fault
@@ -383,12 +387,12 @@ class SimulatedBucket final : public Backend, private ObjectLockSupport {
                                         std::string_view data) const {
     const bool may_recreate = state_.conditions == EnforcedConditions::of_puts && is_lock_file_name(path.name());
     return [&state = state_, process = process_, key = std::string(path.text()), text = std::string(data),
-            old = std::optional<std::string>(expected), may_recreate] {
+            old = std::optional<std::string>(expected), may_recreate, sent_ns = Clock::system().monotonic_ns()] {
       const std::optional<std::string> found = state.content_of(key);
       const bool recreates = may_recreate && old && !found;
       if (found != old && !recreates && state.conditions != EnforcedConditions::none) return false;
       if (recreates) ++state.recreated;
-      if (recreates && state.on_recreation) state.on_recreation(process, text);
+      if (recreates && state.on_recreation) state.on_recreation(process, key, *old, sent_ns);
       state.put(process, key, text);
       return true;
     };

@@ -135,7 +135,7 @@ class SimulatedLogs {
 };
 
 enum class ProcessKind : uint8_t {
-  fast,       // KnownLockFiles answers its searches
+  fast,       // it uses KnownLockFiles, as by default
   searching,  // it has a cache, but reads all lock files from the store
   uncached,   // it only writes to the log
 };
@@ -154,8 +154,9 @@ class CountingLockFileCache final : public LockFileCache {
 
   const Counts& counts() const { return counts_; }
 
-  std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) override {
-    std::vector<Result<Bytes>> results = inner_.read_many(storage, files);
+  std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files,
+                                       LockSource source) override {
+    std::vector<Result<Bytes>> results = inner_.read_many(storage, files, source);
     counts_.reads += files.size();
     for (size_t i = 0; i < files.size(); ++i) {
       if (results[i]) ++counts_.token_reads;
@@ -168,11 +169,7 @@ class CountingLockFileCache final : public LockFileCache {
     if (kind) ++counts_.known_kinds;
     return kind;
   }
-  FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file, std::string_view expected,
-                                    std::string_view replacement) override {
-    return inner_.replace_token(storage, ctx, file, expected, replacement);
-  }
-  bool covers(PathView file) const override { return inner_.covers(file); }
+  std::function<bool()> begin_replacement(PathView file) override { return inner_.begin_replacement(file); }
   void forget_token(PathView file) override { inner_.forget_token(file); }
   bool is_new(PathView file) const override { return inner_.is_new(file); }
 
@@ -195,9 +192,8 @@ struct SimulatedProcess {
     const auto core = std::make_shared<CacheCore>(CacheCoreConfig(), EmbeddedProvider::create(memory).value());
     MountCacheConfig mount;
     mount.enabled = kind != ProcessKind::uncached;
-    mount.exclusive = mount.enabled;
     mount.revalidate_ms = kRevalidateMs;
-    if (kind == ProcessKind::fast) mount.logged_locks = {bucket, bucket->services().object_locks};
+    if (kind == ProcessKind::fast) mount.object_locks = {bucket, bucket->services().object_locks};
     mount.use.make_coordinator = [&logs, number, caches = mount.enabled](CoordinatorOptions options) {
       options.caches = caches;
       return std::make_shared<Coordinator>(logs.source_of(number), std::move(options));
