@@ -78,9 +78,7 @@ class Deployment(contextlib.ExitStack):
         if variant.has_upstream_cache:
             settings["cache"], storage["agfs"]["cachefs"] = redis_section(redis), UPSTREAM_CACHEFS
         if variant.heading == REPLICAS:
-            # A real replica has a remote vector store, so it takes no workspace lock. With that lock, our module would
-            # answer the searches for lock files from its log, as it does for a single server.
-            storage["skip_process_lock"] = True
+            storage["skip_process_lock"] = True  # as a real replica's remote vector store does
         if variant.heading == DISK:
             shutil.copytree(self._resources, Path(storage["workspace"], "viking", RESOURCES_PATH))
         if self.name == "memfs":

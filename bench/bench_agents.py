@@ -34,6 +34,7 @@ RATIOS = {
     "lock_files_over_upstream": ("s3_lock_files", "replica_upstream"),
     "lock_files_over_redis": ("s3_lock_files", "s3_upstream_redis"),
     "lock_files_over_tuned": ("s3_lock_files", "s3_upstream"),
+    "replica_over_single": ("replica", "s3_lock_files"),
     "s3_over_tuned": ("s3", "s3_upstream"),
     "s3_over_redis": ("s3", "s3_upstream_redis"),
     "s3_over_memfs": ("s3", "memfs"),
@@ -41,6 +42,7 @@ RATIOS = {
 }
 TARGETS = {
     "lock_files_over_memory": ">= 0.5",
+    "replica_over_single": ">= 0.8",
     "removal_conflicts": "<= 1",
     "inline_beside_writer": ">= 0.95",
     "bystander_over_idle": "<= 2",

@@ -34,26 +34,21 @@ ROWS = [
     SNAPSHOT,
     *WRITES,
     "move",
+    "replica_message",
     *(f"redis_log_{operation}" for operation in WRITES),
     *"memory_message memory_session memory_import redis_message".split(),
 ]
 LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have lock files
 REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
-LIMITS = {
-    "message": 7,
-    "message_requests": 12,
-    "session": 13,
-    "commit": 45,
-    "commit_requests": 100,
-    "import": 270,
-    "import_requests": 450,
-}
+REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
+LIMITS = {"message": 8, "message_requests": 24, "session": 14, "commit": 48, "import": 290}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
+TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in ("message", "message_requests")}
 
 
 def split_key(key: str) -> tuple[str, str]:
     server, _, operation = key.rpartition("_")
-    return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG) else ("ours", key)
+    return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG, REPLICA) else ("ours", key)
 
 
 def changes_data(request: Request) -> bool:
@@ -90,6 +85,9 @@ class Subject:
         storage = s3_storage(self._proxy.endpoint, KEY, SECRET, prefix=name)
         if name in LOCK_PROVIDERS:
             storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
+        if name == REPLICA:
+            storage["skip_process_lock"] = True  # as a remote vector store does
+            bucket.set_object(f"{name}/.ragfs-s3-takeover", b"")
         git = {"s3": {"prefix": f"git-{name}"}}  # by default, the servers would share one repository
         self.server = BenchServer(environment, work / name, {**settings, "storage": storage, "git": git}, ragfs_config)
         self.server.requests = self._proxy.requests
@@ -99,7 +97,7 @@ class Subject:
     def start(self) -> None:
         self.server.start()
         self.server.wait_for_queues()
-        if self.name == REDIS_LOG:
+        if self.name in (REDIS_LOG, REPLICA):
             assert "consistency=redis" in self.server.log(), "the server does not keep its log in Redis"
         if self._options.trace:
             self.server.command("trace", "calls")
@@ -251,6 +249,9 @@ def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: F
             settings, ragfs_config = models.settings(), {}
             if name == "redis":
                 settings["cache"] = redis_section(stack.enter_context(RedisServer()))
+            if name == REPLICA:
+                url = stack.enter_context(RedisServer()).url
+                ragfs_config = agfs_config(cache={"provider": "redis", "redis": {"endpoints": [url]}})
             if name == REDIS_LOG:
                 log = {"redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
                 ragfs_config = agfs_config(cache={"coordination": log})

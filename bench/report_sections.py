@@ -214,6 +214,7 @@ def agents(result: dict) -> list[str]:
         "lock_files_over_upstream": "turns with 16 agents on S3, lock files / upstream with lock files",
         "lock_files_over_tuned": "turns with 16 agents on S3, lock files / upstream with locks in memory",
         "lock_files_over_redis": "turns with 16 agents on S3, lock files / upstream with its Redis cache",
+        "replica_over_single": "turns with 16 agents on S3, a replica / a single server",
         "s3_over_tuned": "turns with 16 agents on S3, locks in memory / upstream with locks in memory",
         "s3_over_redis": "turns with 16 agents on S3, locks in memory / upstream with its Redis cache",
     }
@@ -794,6 +795,7 @@ def s3_rounds(result: dict) -> list[str]:
         "import": "import four files",
         "move": f"move {result['files']} files",
         "unchanged_snapshot_requests": "requests for a snapshot of as many unchanged files",
+        "replica_message": "add a message on a replica",
         "redis_log_message": "add a message, with the log in Redis",
         "redis_log_session": "create a session, with the log in Redis",
         "redis_log_commit": "commit a session, with the log in Redis",

@@ -7,9 +7,10 @@ from harness.openviking_server import Api
 from harness.s3_proxy import S3Proxy
 
 MESSAGES = 9
-# These two apply if the invalidation log answers the searches for lock files.
-MAX_MESSAGE_REQUESTS = 12
-MESSAGE_LOCK_REQUESTS = 6  # a PUT and a DELETE for the session's directory, and for each of its two files
+MAX_MESSAGE_REQUESTS = 24
+# A PUT, a search and a DELETE for the session's directory and for each of its two files, and one GET of a token. The
+# directory's search reads 10 files, and that of a file reads one.
+MESSAGE_LOCK_REQUESTS = 19
 
 
 class MessageRequests(NamedTuple):

@@ -47,12 +47,5 @@ def set_up_files(heading: str, home: Path, endpoint: str, redis_url: str, has_me
     return settings, ragfs_yaml
 
 
-def with_fewer_lock_requests(ragfs_yaml: str = "") -> str:
-    """Applies the replicas' optional step to the text of a ragfs.yaml."""
-    step = block(REPLICAS, "yaml", 1)
-    heading = step.splitlines(keepends=True)[0]
-    return ragfs_yaml.replace(heading, step) if heading in ragfs_yaml else ragfs_yaml + step
-
-
 def headers_of(settings: dict) -> dict[str, str]:
     return GATEWAY_HEADERS if "root_api_key" in settings["server"] else {}

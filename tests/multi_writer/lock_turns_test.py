@@ -46,8 +46,8 @@ class Group:
         self._tree, self._folder = new_s3_tree(self.proxy.url), Path(tempfile.mkdtemp())
         config = agfs_config(cache={"coordination": {"redis": redis}} if redis else {})
         sections = {"pathlock": {"lock_expire_secs": expire_s}}
-        for python in ({"exclusive": True}, {"exclusive": True}, {}):
-            start = functools.partial(Peer, {"/local": self._tree}, sections, config=config | {"python": python})
+        for parameters in ({}, {}, {"cache": False}):
+            start = functools.partial(Peer, {"/local": ("s3fs", self._tree[1] | parameters)}, sections, config=config)
             if redis:
                 self.hosts.append(stack.enter_context(Host([port_of(self.proxy.url), *ports])))
             peer = self.hosts[-1].call(start) if redis else start()
@@ -60,13 +60,13 @@ class Group:
     def wait_until_the_log_answers(self) -> None:
         """Without this check, a test could pass because all processes read the lock files."""
 
-        def reads_no_lock_file(peer: Peer) -> bool:
+        def searches_once(peer: Peer) -> bool:
             self.proxy.requests.clear()
             peer.release(peer.acquire(COUNTER, "exact"))
-            return not any(request.method == "GET" and "ovlock" in request.path for request in self.proxy.requests)
+            return sum(request.path.endswith("/a/.path.ovlock") for request in self.proxy.requests) == 1
 
         for peer in self.peers[:2]:
-            wait_for(functools.partial(reads_no_lock_file, peer), peer.cache_stats)
+            wait_for(functools.partial(searches_once, peer), peer.cache_stats)
 
     @contextlib.contextmanager
     def taking_turns(self):

@@ -14,11 +14,9 @@ from pathlib import Path
 import pytest
 
 from harness.backup_guide import run_block
-from harness.chat import Chat
 from harness.command import ragfs, try_ragfs
 from harness.fake_models import FakeModels
 from harness.levels import full
-from harness.message_requests import MESSAGE_LOCK_REQUESTS, requests_per_message
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll
 from harness.production_guide import (
@@ -30,7 +28,6 @@ from harness.production_guide import (
     block,
     headers_of,
     set_up_files,
-    with_fewer_lock_requests,
 )
 from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below
@@ -165,29 +162,6 @@ def test_restore_and_go_back(heading, tmp_path):
             server.start()
             assert api.call("GET", "content/read", uri=NOTE) == "Hello"
             server.stop()
-
-
-@pytest.mark.full
-def test_replicas_take_the_optional_step_one_after_the_other(tmp_path):
-    """Both replicas add messages to one session: while only the first has taken the step, and when both have."""
-    with running_site(tmp_path) as site, S3Proxy(site.store) as proxy:
-        vectors = site.start_vector_server()
-        servers = [site.server(REPLICAS, vectors=vectors) for _ in range(2)]
-        apis = list(map(api_of, servers))
-        for server in servers:
-            server.settings["storage"]["agfs"]["s3"]["endpoint"] = proxy.url
-            server.start()
-        for server, api in zip(servers, apis):
-            assert requests_per_message(api, proxy, "alone").for_locks > 10 * MESSAGE_LOCK_REQUESTS
-            server.stop()
-            file = server.folder / "ragfs.yaml"
-            file.write_text(with_fewer_lock_requests(file.read_text()))
-            server.start()
-            assert requests_per_message(api, proxy, "alone").for_locks == MESSAGE_LOCK_REQUESTS
-            with Chat(apis) as chat:
-                chat.advance(40)
-            for session in ("chat", "quiet"):
-                api.call("DELETE", f"sessions/{session}")
 
 
 def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:

@@ -13,7 +13,6 @@ from harness.fake_models import FakeModels
 from harness.hosts import Host
 from harness.openviking_environment import Environment
 from harness.openviking_server import Server, poll, s3_storage
-from harness.production_guide import with_fewer_lock_requests
 from harness.replica_traffic import ROOT_KEY, Ledger, Traffic
 from harness.s3_servers import KEY, SECRET, responds
 from harness.support import BUILD, ROOT, reserved_port, run
@@ -113,11 +112,6 @@ class Deployment:
         self.follow(server, heading, block, **variables)
         traffic.add(server)
 
-    def save_lock_requests(self, traffic: Traffic, server: Server) -> None:
-        """Takes the optional step of the production guide. "A long mixed period" replaces its file again."""
-        (server.folder / "ragfs.yaml").write_text(with_fewer_lock_requests())
-        self.restart(traffic, server, "An accidental fallback", RAGFS_CONFIG="ragfs.yaml")
-
     def roll_back(self, traffic: Traffic, server: Server) -> None:
         if server.process:
             traffic.remove(server)
@@ -159,7 +153,7 @@ def test_rolling_upgrade_and_rollback(replicas, minio):
         old.stop()
         assert IN_PERIOD in new.log()
         complete_period(minio, "openviking")
-        replicas.save_lock_requests(traffic, new)
+        replicas.restart(traffic, new, "An accidental fallback")
 
         replicas.restart(traffic, new, "A long mixed period")
         replicas.roll_back(traffic, last)
@@ -184,7 +178,7 @@ def test_two_replicas_are_upgraded_and_rolled_back_in_place(replicas, minio):
         if replicas.is_on_s3:
             complete_period(minio, "openviking")
             for server in (first, second):
-                replicas.save_lock_requests(traffic, server)
+                replicas.restart(traffic, server, "An accidental fallback")
             traffic.write_in_turn()
 
         replicas.restart(traffic, second, "A long mixed period")

@@ -186,6 +186,53 @@ def test_a_shared_token_is_offered_when_its_last_job_ends(store):
     other.adopt(handoff)
 
 
+@pytest.mark.parametrize("store", ["localfs", "s3"], indirect=True)
+def test_a_finished_handoff_does_not_return_after_a_removal(store):
+    sender, receiver = store.start(), store.start()
+    sender.write(f"{D}/s/f", b"x")
+    handoff = hand_off(sender, sender.acquire(f"{D}/s", "tree"))
+    receiver.release(receiver.adopt(handoff))
+    sender.rm(D, True)
+    receiver.write(f"{D}/s/f", b"again")
+    with raises_not_adopted():
+        sender.adopt(handoff)  # renews the offered file, as the background does within 10 s
+    assert not receiver.is_locked(f"{D}/s")
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+@pytest.mark.parametrize("module", ["ours", full("upstream")])
+def test_a_holder_that_is_stopped_inside_a_renewal_loses_its_lock(store, minio, module):
+    """MinIO accepts the renewal's PUT, although the next holder has removed the lock file."""
+    renewals, is_armed, is_stopped, may_arrive = [], threading.Event(), threading.Event(), threading.Event()
+
+    def respond(request):
+        if not (is_armed.is_set() and request.method == "PUT" and "if-match" in request.headers and "ovlock" in request.path):
+            return send(minio, request)
+        is_armed.clear()
+        holder.suspend()
+        is_stopped.set()
+        may_arrive.wait(TIMEOUT_S)
+        renewals.append(send(minio, request))
+        return renewals[0]
+
+    with endpoint(respond) as url:
+        store.mount[1]["endpoint"] = url
+        holder, other = (store.start(kind, lock_expire_secs=LONG_EXPIRE_S) for kind in ("ours", module))
+        holder.write(F, b"old")
+        lease = holder.acquire(F, "exact")
+        is_armed.set()
+        assert is_stopped.wait(TIMEOUT_S)
+        taken = other.acquire(F, "exact", TIMEOUT_S)
+        other.write(F, b"update", ctx=lease_ctx(taken))
+        other.release(taken)
+        may_arrive.set()
+        assert wait_until(lambda: renewals) and renewals[0][0] == 200
+        holder.resume()
+        with raises_lease_lost():
+            holder.write(F, b"erases the update", ctx=lease_ctx(lease))
+        assert other.read(F) == b"update"
+
+
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
 def test_a_surviving_worker_takes_over_nested_locks_and_the_guard(store, minio):
     def respond(request):

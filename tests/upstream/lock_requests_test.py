@@ -1,33 +1,28 @@
-"""With an unchanged ov.conf, the real openviking-server sends few lock requests, and has no false conflicts."""
+"""With an unchanged ov.conf, the real openviking-server sends few lock requests, and finds upstream's locks."""
 
 import contextlib
+import threading
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import upstream
 from harness.config import agfs_config
 from harness.fake_models import FakeModels
 from harness.levels import full
+from harness.lock_peer import TIMEOUT_S, lease_ctx
 from harness.message_requests import MAX_MESSAGE_REQUESTS, MESSAGE_LOCK_REQUESTS, requests_per_message
+from harness.module_process import ModuleProcess
+from harness.nodes import new_s3_tree
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, s3_storage
 from harness.production_guide import S3, WITH_MODULE_FILE, set_up_files
-from harness.s3_proxy import S3Proxy
+from harness.s3_deployed import send
+from harness.s3_proxy import S3Proxy, endpoint
 from harness.s3_servers import KEY, SECRET
-from harness.support import run
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-
-# Creates OpenViking's client from the server's ov.conf, but does not take the workspace lock.
-SCRIPT = """
-from openviking.utils.agfs_utils import build_runtime_ragfs_binding_config, create_agfs_client
-from openviking_cli.utils.config import get_openviking_config
-
-client = create_agfs_client(build_runtime_ragfs_binding_config(get_openviking_config())[0])
-for text in (b"one", b"two", b"three"):
-    client.write("/local/default/script", text, ctx={"account_id": "default"})
-"""
 
 
 @pytest.fixture
@@ -55,10 +50,6 @@ def on_s3(proxy: S3Proxy) -> dict:
     return {"storage": s3_storage(proxy.url, KEY, SECRET)}
 
 
-def lock_reads(proxy: S3Proxy) -> list[str]:
-    return [request.path for request in proxy.requests if request.method == "GET" and "ovlock" in request.path]
-
-
 def check_messages(server: Server, proxy: S3Proxy) -> None:
     for session in ("chat", "对话 é"):
         server.call("POST", "sessions", {"session_id": session})
@@ -67,11 +58,31 @@ def check_messages(server: Server, proxy: S3Proxy) -> None:
         assert requests.total <= MAX_MESSAGE_REQUESTS, session
 
 
-def check_that_a_script_reads_the_lock_files(server: Server, proxy: S3Proxy) -> None:
-    variables = server.environment.variables(server.folder) | {"OPENVIKING_CONFIG_FILE": str(server.folder / "ov.conf")}
-    proxy.requests.clear()
-    run(["env", "-i", *map("=".join, variables.items()), server.environment.python, "-c", SCRIPT])
-    assert lock_reads(proxy).count("/tree/openviking/default/.path.ovlock") == 6  # two searches for each write
+def check_a_write_during_a_move_by_upstream(server: Server, minio: str) -> None:
+    """Upstream's module moves a directory as OpenViking does: it locks and copies it, and then removes it."""
+    uri, source, target = "viking://resources/from/note.md", "/local/default/resources/from", "/local/default/resources/to"
+    server.call("POST", "content/write", {"uri": uri, "content": "first", "mode": "create", "wait": True})
+    server.call("POST", "content/write", {"uri": uri, "content": "old", "wait": True})  # its lock files are now known
+    server.wait_for_queues()
+    is_removing, may_remove = threading.Event(), threading.Event()
+
+    def hold_removal(request):
+        if request.method == "DELETE" or "delete" in request.query:
+            is_removing.set()
+            may_remove.wait(TIMEOUT_S)
+        return send(minio, request)
+
+    with endpoint(hold_removal) as url:
+        parameters = new_s3_tree(minio)[1] | {"endpoint": url, "prefix": "openviking", "cache_enabled": False}
+        with ModuleProcess("s3fs", parameters, upstream.directory()) as mover:
+            ctx = lease_ctx(mover("pathlock_acquire_tree_batch", {}, [source, target]))
+            mover("write", f"{target}/note.md", mover("read", f"{source}/note.md"), 3, ctx)
+            removal = mover.start("rm", source, True, ctx)
+            assert is_removing.wait(TIMEOUT_S)
+            status = server.request("POST", "content/write", {"uri": uri, "content": "new"})[0]
+            may_remove.set()
+            removal.result(TIMEOUT_S)
+    assert status == 409
 
 
 def check_concurrent_removals(api: Api) -> None:
@@ -85,10 +96,10 @@ def check_concurrent_removals(api: Api) -> None:
     assert statuses.count(200) >= len(names) - 1 and set(statuses) <= {200, 409}, statuses
 
 
-def test_default_settings(start, proxy):
+def test_default_settings(start, proxy, minio):
     server = start(on_s3(proxy))
     check_messages(server, proxy)
-    check_that_a_script_reads_the_lock_files(server, proxy)
+    check_a_write_during_a_move_by_upstream(server, minio)
 
 
 @pytest.mark.parametrize("storage", ["disk", full("s3")])
