@@ -113,7 +113,9 @@ class LockWorld {
   bool increment(const Held& held, const std::string& path) {
     if (!held) return false;
     MountTable& files = *processes[held->holding.process].table;
-    const Result<Bytes> old = files.read(Context(), PathView::from_normal(path), 0, 0);
+    Context reading;
+    reading.bypass.cache = held->automatic && upstream.has_written();  // only a lock set revalidates its files
+    const Result<Bytes> old = files.read(reading, PathView::from_normal(path), 0, 0);
     if (!old && old.error().code != ErrorCode::not_found) return false;
     bool is_written = false;
     check(held, [&](const Context& ctx) {

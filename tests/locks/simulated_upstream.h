@@ -26,6 +26,8 @@ class SimulatedUpstream {
 
   explicit SimulatedUpstream(BucketState& bucket) : bucket_(bucket) {}
 
+  bool has_written() const { return has_written_; }
+
   // Searches, creates the lock file, and searches again. `request` comes from of_lock_set().
   std::optional<Lock> acquire(const LockRequest& request) {
     Lock lock{request, random_uuid(), key_of_path(request.lock_path), ""};
@@ -47,6 +49,7 @@ class SimulatedUpstream {
     const int old = std::stoi(bucket_.content_of(key).value_or("0"));
     travel(Verb::create, key);
     bucket_.put(kProcess, key, std::to_string(old + 1));
+    has_written_ = true;
   }
 
   // Lists the tree, and deletes its keys in one batch, including all lock files.
@@ -54,6 +57,7 @@ class SimulatedUpstream {
     const std::vector<std::string> keys = list(key_of_path(dir));
     travel(Verb::erase, key_of_path(dir));
     for (const std::string& key : keys) bucket_.erase(key);
+    has_written_ = true;
   }
 
  private:
@@ -114,6 +118,7 @@ class SimulatedUpstream {
   }
 
   BucketState& bucket_;
+  bool has_written_ = false;
 };
 
 }  // namespace ragfs

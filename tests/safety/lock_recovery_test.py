@@ -206,7 +206,9 @@ def test_a_holder_that_is_stopped_inside_a_renewal_loses_its_lock(store, minio, 
     renewals, is_armed, is_stopped, may_arrive = [], threading.Event(), threading.Event(), threading.Event()
 
     def respond(request):
-        if not (is_armed.is_set() and request.method == "PUT" and "if-match" in request.headers and "ovlock" in request.path):
+        if not (
+            is_armed.is_set() and request.method == "PUT" and "if-match" in request.headers and "ovlock" in request.path
+        ):
             return send(minio, request)
         is_armed.clear()
         holder.suspend()

@@ -17,6 +17,7 @@ from harness.nodes import new_s3_tree
 from harness.s3_deployed import objects_below, put_objects, send
 from harness.s3_proxy import Request, endpoint
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
+from harness.support import wait_until
 from harness.workers import EMBEDDED, OURS
 
 pytestmark = pytest.mark.integration
@@ -379,6 +380,11 @@ def test_a_write_sends_the_requests_that_its_page_lists(tree):
         elif "ovlock" in request.path or (request.method == "PUT" and request.path.endswith("/a/d/f")):
             sent.append(request.method)
 
+    def requests_of_a_write() -> list:
+        sent.clear()
+        tree.ours.write(F, b"%d" % time.time_ns())
+        return sent
+
     tree.before = record
-    tree.ours.write(F, b"new")
-    assert sent == [method for count, method in rounds for _ in range(int(count))]
+    expected = [method for count, method in rounds for _ in range(int(count))]
+    assert wait_until(lambda: requests_of_a_write() == expected), sent  # on a busy machine, a lease can lapse

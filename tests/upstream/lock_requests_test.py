@@ -60,7 +60,11 @@ def check_messages(server: Server, proxy: S3Proxy) -> None:
 
 def check_a_write_during_a_move_by_upstream(server: Server, minio: str) -> None:
     """Upstream's module moves a directory as OpenViking does: it locks and copies it, and then removes it."""
-    uri, source, target = "viking://resources/from/note.md", "/local/default/resources/from", "/local/default/resources/to"
+    uri, source, target = (
+        "viking://resources/from/note.md",
+        "/local/default/resources/from",
+        "/local/default/resources/to",
+    )
     server.call("POST", "content/write", {"uri": uri, "content": "first", "mode": "create", "wait": True})
     server.call("POST", "content/write", {"uri": uri, "content": "old", "wait": True})  # its lock files are now known
     server.wait_for_queues()
