@@ -37,8 +37,8 @@ class LockOracle {
     std::string owner;
     std::vector<LockRequest> locks;
     int64_t began_ns = 0;            // of the acquisition; 0 after an adoption, which does not search
-    int64_t searched_ns = began_ns;  // a nested lock relies on the search of its outer lock
     bool is_mutex = false;           // only an exact lock of a directory
+    int64_t searched_ns = began_ns;  // a nested lock relies on the search of its outer lock
     bool is_held = true;
     bool was_recreated = false;
     std::vector<bool> has_token = {};         // for each lock
@@ -57,6 +57,11 @@ class LockOracle {
 
   // The result is valid as long as the oracle.
   Holding& on_granted(Holding granted) {
+    for (const Holding& outer : holdings_) {
+      const auto is_above = [&](const LockRequest& lock) { return is_descendant(granted.locks[0].path, lock.path); };
+      if (!outer.is_held || outer.process != granted.process || std::ranges::none_of(outer.locks, is_above)) continue;
+      granted.searched_ns = std::min(granted.searched_ns, outer.searched_ns);
+    }
     Holding& holding = holdings_.emplace_back(std::move(granted));
     for (const LockRequest& lock : holding.locks) holding.has_token.push_back(!tokens_of(holding, lock).empty());
     holding.is_lost_in_check.resize(holding.locks.size());

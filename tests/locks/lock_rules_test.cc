@@ -58,6 +58,12 @@ class LockScenario : public LockWorld {
     EXPECT_TRUE(acquire_as_upstream(of_lock_set("/m/a", true)));
     acquire(kA, file_lock_, outer);
   }
+  void owner_of_the_outer_lock_has_handed_off_a_tree() {
+    const Held outer = acquire(kA, mutex_);
+    const Held tree = acquire(kA, {of_lock_set("/m/a", true)}, outer);
+    hand_off(tree);
+    acquire(kA, file_lock_);
+  }
   void outer_lock_is_released_during_the_search_of_upstream() {
     end_outer_lock_during_the_search_of_upstream([this](const Held& outer) { release(outer); });
   }
@@ -278,6 +284,7 @@ std::vector<LockRule> lock_rules() {
        "overlap",
        {&S::outer_lock_is_released_during_the_search_of_upstream,
         &S::outer_lock_is_adopted_during_the_search_of_upstream}},
+      {"outer_owner_has_no_offer", "overlap", {&S::owner_of_the_outer_lock_has_handed_off_a_tree}},
       {"offered_file_is_not_restored", "leak", {&S::tree_is_removed_after_a_finished_handoff}, Found::also_at_random},
       {"paused_renewal_gives_up", "missed loss", {&S::holder_is_paused_inside_a_renewal}, Found::also_at_random},
       {"table_polls_log", "missed loss", {&S::holder_checks_during_an_unlocked_removal}},

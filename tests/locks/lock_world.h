@@ -53,11 +53,9 @@ class LockWorld {
     const int64_t began_ns = LockOracle::now_ns();
     const auto lock_set = manager(process).acquire(locks, timeout_ms, outer ? outer->lock_set.lease_ref : "");
     if (!lock_set) return nullptr;
-    const bool is_nested = outer && is_descendant(locks.front().path, outer->holding.locks.front().path);
     const bool is_mutex = locks.size() == 1 && !locks[0].tree && lock_set->lock_paths[0].ends_with(kDirectoryLock);
-    const int64_t searched_ns = is_nested ? outer->holding.searched_ns : began_ns;
-    return std::make_shared<HeldLocks>(
-        oracle.on_granted({process, lock_set->owner_id, locks, began_ns, searched_ns, is_mutex}), *lock_set);
+    return std::make_shared<HeldLocks>(oracle.on_granted({process, lock_set->owner_id, locks, began_ns, is_mutex}),
+                                       *lock_set);
   }
 
   Held hold_automatic(int process, const std::string& path, bool tree) {

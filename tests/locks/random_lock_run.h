@@ -176,7 +176,7 @@ class RandomLockRun {
     std::vector<LockRequest> locks = any_of(lock_sets_);
     const bool has_directory = outer->holding.locks.front().path == "/m/a/d";
     if (has_directory && one_in(2)) locks = {of_lock_set("/m/a/d", true)};  // makes an exact token a tree token
-    const Held nested = world_.acquire(outer->holding.process, locks, outer);
+    const Held nested = world_.acquire(outer->holding.process, locks, one_in(4) ? nullptr : outer);
     if (!count("nested lock sets", nested != nullptr)) return;
     const LockRequest& lock = nested->holding.locks.back();
     if (std::ranges::count(files_, lock.path) > 0) count("increments", world_.increment(nested, lock.path));

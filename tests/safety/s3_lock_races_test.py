@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from harness import upstream
+from harness.config import agfs_config
 from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from harness.nodes import new_s3_tree
 from harness.s3_deployed import objects_below, put_objects, send
@@ -41,23 +42,30 @@ class Tree:
     def __init__(self, minio: str, stack: contextlib.ExitStack, has_proxy: bool):
         self.minio, self.stack, self.before = minio, stack, lambda _: None
         self.parameters = {**new_s3_tree(minio)[1], "prefix": "p"}
-        self.ours = self.start(OURS, endpoint=stack.enter_context(endpoint(self.forward)) if has_proxy else minio)
+        self.endpoint = stack.enter_context(endpoint(self.forward)) if has_proxy else minio
+        self.ours = self.start(OURS, endpoint=self.endpoint)
         for path in (F, G):
             self.ours.write(path, b"old")
 
     def forward(self, request):
         return self.before(request) or send(self.minio, request)
 
-    def start(self, module, **parameters) -> Peer:
+    def start(self, module, config: dict = EMBEDDED, **parameters) -> Peer:
         peer = Peer(
             {"/local": ("s3fs", {**self.parameters, **parameters})},
             {"pathlock": {"lock_expire_secs": 600}},
             module,
-            EMBEDDED,
+            config,
         )
         for close in (peer.process.stdout.close, peer.process.stdin.close, peer.kill):
             self.stack.callback(close)
         return peer
+
+    def use_no_log(self) -> None:
+        """Replaces `ours` by a process whose log answers no read of a lock file."""
+        self.ours = self.start(OURS, agfs_config(cache={"shared": True}), endpoint=self.endpoint)
+        for path in (F, G):
+            self.ours.write(path, b"old")
 
     def start_upstream(self) -> Peer:
         return self.start(upstream.directory(), cache_enabled=False)  # its listing cache hides lock files from it
@@ -184,7 +192,7 @@ def test_a_removal_waits_until_a_competitor_above_it_has_withdrawn(tree):
 
 def test_a_refused_process_creates_no_file_that_could_block_the_holder(tree):
     methods = set()
-    put_objects(tree.minio, {"p/a/d/.path.ovlock": f"other:{time.time_ns()}:T"})
+    tree.start(OURS, endpoint=tree.endpoint).acquire(D, "tree")
     tree.ours.stat(D)
     tree.before = lambda request: methods.add(request.method) if "ovlock" in request.path else None
     assert tree.ours.try_acquire([F, G], "exact") is None
@@ -194,7 +202,7 @@ def test_a_refused_process_creates_no_file_that_could_block_the_holder(tree):
 
 
 def test_a_batch_runs_each_phase_in_parallel(tree):
-    outer = tree.ours.acquire(D, "exact")
+    tree.use_no_log()
     paths, sent = [f"{D}/{number}" for number in range(8)], [[]]
     # Two possible files for each path, for D and for /local/a, and one for the mount. That exceeds `max_parallel`.
     probe, search, own_files = ["GET"] * 21, ["GET"] * 13, ["GET"] * 8
@@ -207,7 +215,7 @@ def test_a_batch_runs_each_phase_in_parallel(tree):
             barriers[len(sent) - 1].wait()
 
     tree.before = wait_for_the_others
-    lease = tree.ours.acquire_exact_batch(paths, 0.0, outer)
+    lease = tree.ours.acquire_exact_batch(paths)
     tree.ours.release(lease)
     assert [sorted(phase) for phase in sent] == [*phases, []]
 
@@ -222,6 +230,8 @@ def test_an_attempt_notices_outside_changes(tree):
         tree.ours.release(lease)
         return lease["lock_paths"][0]
 
+    cached = tree.ours
+    tree.use_no_log()
     tree.ours.stat(D)
     put_objects(tree.minio, {"p/a/d/new/f": "x"})
     assert lock_path(f"{D}/new") == f"{D}/new/.path.ovlock"
@@ -250,6 +260,8 @@ def test_an_attempt_notices_outside_changes(tree):
     remove("a/d/.path.ovlock")
 
     # The files of a lease are revalidated together, and a changed one is read again.
+    tree.ours = cached
+    assert [tree.ours.read(path) for path in (F, G)] == [b"old", b"old"]
     put_objects(tree.minio, {"p/a/d/g": "new"})
     lease = tree.ours.acquire_exact_batch([F, G])
     assert [tree.ours.read(path, ctx=lease_ctx(lease)) for path in (F, G)] == [b"old", b"new"]

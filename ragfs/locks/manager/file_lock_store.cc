@@ -439,6 +439,10 @@ void FileLockStore::finish_parking(File& file) {
 }
 
 LockStore::Parked FileLockStore::park(const Requests& requests, const std::string& owner) {
+  {
+    const MutexLock lock(mutex_);
+    offered_names_.try_emplace(owner);  // for find_outer(), if the caller has not called expect_adoption()
+  }
   std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);

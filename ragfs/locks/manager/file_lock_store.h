@@ -162,8 +162,10 @@ class FileLockStore final : public LockStore {
   // that those files still exist, and runs `refresh`.
   LockOutcome confirm_created(const Requests& requests, std::span<const LockTarget> targets,
                               const References& references, const std::string& owner, const CacheRefresh* refresh);
-  // Returns a granted lock of `owner` above all `requests` on which their search may rely, or an empty Reference.
+  // Returns a granted lock above all `requests` of `owner` on which their search may rely, or an empty Reference.
   Reference find_outer(const Requests& requests, const std::string& owner) const RAGFS_REQUIRES(mutex_);
+  // The part of find_outer() that tries the locks of one owner, `holder`.
+  Reference find_outer_of(const std::string& holder, const Requests& requests) const RAGFS_REQUIRES(mutex_);
   // Like find_outer(), but also records that the lock files `references` rely on the result.
   Reference rely_on_outer(const Requests& requests, const std::string& owner, const References& references);
   // Reads `file`, and returns whether it holds a token of this process.

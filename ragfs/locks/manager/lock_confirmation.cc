@@ -1,6 +1,6 @@
 // The methods of FileLockStore that decide whether a lock is held after its token has been written.
 //
-// A nested lock is one whose owner already holds an "outer" lock on an ancestor. In an object store, its search skips
+// A lock is "nested" if this process already holds an "outer" lock on an ancestor. In an object store, its search skips
 // the lock files at and above the outer lock's path, because a tree lock there conflicts with the outer lock too. That
 // is safe only while the outer lock's file exists. A process that wants such a tree lock may have listed the tree
 // before the nested file was created, so that only the outer file can still stop it. The skipped files are therefore
@@ -37,14 +37,14 @@ bool is_directory_mutex(std::span<const LockTarget> targets) {
 
 }  // namespace
 
-FileLockStore::Reference FileLockStore::find_outer(const Requests& requests, const std::string& owner) const {
-  const auto offered = offered_names_.find(owner);
-  auto at = first_grant_of(owner);
-  for (size_t n = 0; n < kMaxOuterLocks && at != grants_.end() && std::get<0>(at->first) == owner; ++n, ++at) {
+FileLockStore::Reference FileLockStore::find_outer_of(const std::string& holder, const Requests& requests) const {
+  const auto offered = offered_names_.find(holder);
+  auto at = first_grant_of(holder);
+  for (size_t n = 0; n < kMaxOuterLocks && at != grants_.end() && std::get<0>(at->first) == holder; ++n, ++at) {
     if (at->second.empty()) continue;
     const File& file = *at->second.front().file;
     const auto is_below = [&](const LockRequest& request) { return is_descendant(request.path, file.path); };
-    if (!std::ranges::all_of(requests, is_below) || !io_.is_in_object_store(file.name)) continue;
+    if (!std::ranges::all_of(requests, is_below)) continue;
     if (file.access != File::Access::idle || file.state() != LockFileState::in_place) continue;
     // No other process can adopt a token that has this process's suffix.
     const bool is_named_in_handoff = offered != offered_names_.end() && offered->second.contains(file.name);
@@ -53,6 +53,22 @@ FileLockStore::Reference FileLockStore::find_outer(const Requests& requests, con
     return at->second.front();
   }
   return {};
+}
+
+FileLockStore::Reference FileLockStore::find_outer(const Requests& requests, const std::string& owner) const {
+  if (requests.empty() || files_.empty()) return {};
+  const std::string_view parent = parent_of_locked(requests.front().path);
+  if (!io_.is_in_object_store(parent)) return {};
+  Reference outer = find_outer_of(owner, requests);
+  // OpenViking also writes the files of a session with automatic locks, while another owner has the session's exact
+  // lock. That lock does not exclude its own owner's tree locks, but LockManager does, unless they were handed off.
+  for (const std::string& name : {directory_lock_path(parent), sidecar_lock_path(parent)}) {
+    const auto at = files_.lower_bound({name, ""});
+    if (outer.file != nullptr || at == files_.end() || at->first.first != name) continue;
+    if (!offered_names_.contains(at->first.second)) outer = find_outer_of(at->first.second, requests);
+    if (outer.tree) outer = {};
+  }
+  return outer.file != nullptr && io_.is_in_object_store(outer.file->name) ? outer : Reference();
 }
 
 FileLockStore::Reference FileLockStore::rely_on_outer(const Requests& requests, const std::string& owner,

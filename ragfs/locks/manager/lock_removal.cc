@@ -58,7 +58,9 @@ Result<void> FileLockStore::Removal::guard(File& file) {
     target.is_created = file.guard != nullptr;
     const LockOutcome found = store_->search_.find_at_or_above({&target, 1}, {.owner = file.owner});
     RAGFS_RETURN_IF_ERROR(found);
-    if (target.is_created && !*found) return {};
+    if (!target.is_created || *found) continue;
+    file.guard->has_survived_search = true;  // `file` has excluded the holders of enclosing trees
+    return {};
   }
   return fail(ErrorCode::lock_conflict, fmt::format("another process is trying to lock '{}'; try again", file.path));
 }
