@@ -5,6 +5,7 @@ import hashlib
 import hmac
 import http.client
 import json
+import re
 import time
 import urllib.parse
 from pathlib import Path
@@ -12,14 +13,27 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from harness.deployed import config_file, python_calls
-from harness.s3_proxy import NOT_IMPLEMENTED, Request
+from harness.s3_proxy import DENIED, NOT_IMPLEMENTED, Request
 from harness.s3_servers import KEY, SECRET
 
 MEMORY_LOCKS = {"pathlock": {"provider": "memory"}}
 
 
+def unsigned_headers(request: Request) -> set[str]:
+    """The headers that Ceph 19.2.6 and later require in the signature, and that the client has not signed."""
+    signed = re.search(r"SignedHeaders=([^,]*)", request.headers.get("authorization", ""))
+    needed = {name for name in request.headers if name in ("content-type", "host") or name.startswith("x-amz-")}
+    return needed - {*signed[1].split(";")} if signed else set()
+
+
 def send(store: str, request: Request, service: str = "s3", keys: tuple = (KEY, SECRET)) -> tuple[int, dict, bytes]:
-    """Signs the request and sends it. Like most proxies, this drops the response's Server header."""
+    """Signs the request and sends it. Like most proxies, this drops the response's Server header.
+
+    A client's unsigned Content-Type is refused, because the new signature would hide that fault. Other headers may have
+    been added by a proxy's handler, so s3_deviations.deviating() checks those before its handler runs.
+    """
+    if "content-type" in unsigned_headers(request):
+        return DENIED
     host, date = store.removeprefix("http://"), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     digest = hashlib.sha256(request.body).hexdigest()
     headers = {

@@ -3,13 +3,18 @@
 A deviation is a function of a request and of `forward`, which sends a request to a conforming store.
 """
 
+import base64
 import contextlib
 import copy
 import dataclasses
+import hashlib
 import re
+import time
 import zlib
-from urllib.parse import unquote_plus
+from urllib.parse import unquote, unquote_plus
 
+from harness.s3_deployed import unsigned_headers
+from harness.s3_faults import error_reply
 from harness.s3_proxy import DENIED, NOT_IMPLEMENTED, Request, endpoint
 from harness.s3_stores import Store
 
@@ -20,10 +25,16 @@ INVALID = (400, {}, b"<Error><Code>InvalidRequest</Code></Error>")
 
 @contextlib.contextmanager
 def deviating(store: Store, deviation):
-    """Yields the Store behind the proxy. Fails unless the deviation has changed a request or a reply."""
-    changed = []
+    """Yields the Store behind the proxy. Fails unless the deviation has changed a request or a reply.
+
+    The proxy signs each request again. So it refuses unsigned headers itself, as Ceph does, and fails if it saw any.
+    """
+    changed, unsigned = [], set()
 
     def respond(request):
+        if names := unsigned_headers(request):
+            unsigned.update(names)
+            return DENIED
         original, exchanges = copy.deepcopy(request), []
 
         def forward(sent):
@@ -36,6 +47,7 @@ def deviating(store: Store, deviation):
 
     with endpoint(respond) as url:
         yield dataclasses.replace(store, endpoint=url)
+    assert not unsigned, f"headers were not signed: {unsigned}"
     assert any(changed), "the deviation had no effect"
 
 
@@ -179,9 +191,79 @@ def reports_error_with_200(applies):
     return answers((200, {}, b"<Error><Code>InternalError</Code></Error>"), applies)
 
 
+def refuses_path_style(code: str):
+    """The bucket must be in the host name, as at Volcengine TOS, Alibaba OSS and Tencent COS. Use it via localhost."""
+
+    def deviation(request, forward):
+        if not request.headers["host"].startswith("tree."):
+            return error_reply(403, code)
+        return forward(dataclasses.replace(request, path=f"/tree{request.path}"))
+
+    return deviation
+
+
+def throttles_once(code: str, applies):
+    """Answers the first such request with 503 and this code."""
+    throttled = []
+
+    def deviation(request, forward):
+        if throttled or not applies(request):
+            return forward(request)
+        throttled.append(request)
+        return error_reply(503, code)
+
+    return deviation
+
+
+def upper_case_etags(request, forward):
+    """As at Alibaba OSS. An ETag in lower case matches nothing."""
+    md5, in_xml = "[0-9a-fA-F]{32}", rb"(?<=<ETag>).*?(?=</ETag>)"
+    if re.search("[a-f]", "".join(re.findall(md5, request.headers.get("if-match", "")))):
+        return CONDITION_FAILED
+    headers = {name: value.lower() if name == "if-match" else value for name, value in request.headers.items()}
+    body = request.body
+    if request.method == "POST":
+        body = re.sub(in_xml, lambda etag: etag[0].lower(), body)
+        if "content-md5" in headers:
+            headers["content-md5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
+    status, headers, body = forward(dataclasses.replace(request, headers=headers, body=body))
+    if "etag" in headers:
+        headers = {**headers, "etag": headers["etag"].upper()}
+    if request.method != "GET" or request.query:
+        body = re.sub(in_xml, lambda etag: re.sub(md5.encode(), lambda digits: digits[0].upper(), etag[0]), body)
+    return status, headers, body
+
+
+class LateListings:
+    """A listing lacks each object that was created in the last `delay_s`, as can happen at Tencent COS."""
+
+    def __init__(self, delay_s: float):
+        self.delay_s, self._created = delay_s, {}
+
+    def __call__(self, request, forward):
+        if request.method == "PUT" and forward(Request("HEAD", request.path, {}, {}))[0] == 404:
+            self._created[unquote(request.path).removeprefix("/tree/")] = time.monotonic()
+        now = time.monotonic()
+        status, headers, body = forward(request)
+
+        def unless_new(entry: re.Match) -> bytes:
+            created = self._created.get(unquote_plus(entry[1].decode()))
+            return b"" if created and now < created + self.delay_s else entry[0]
+
+        if "prefix" in request.query:
+            body = re.sub(rb"<Contents><Key>(.*?)</Key>.*?</Contents>", unless_new, body)
+        return status, headers, body
+
+
 BY_TIME = both(claims_to_be_aws, Pages(lambda name, time: time + name))  # as rclone does
 READ_ONLY = answers(DENIED, lambda request: request.method not in ("GET", "HEAD"))
 CEPH = both(refuses_quotes("PUT"), edits_body(b"<CompleteMultipartUploadResult", b"<ETag>.*</ETag>", b"<ETag></ETag>"))
+OSS = both(
+    answers(
+        NOT_IMPLEMENTED, lambda request: request.method == "PUT" and {"if-match", "if-none-match"} & {*request.headers}
+    ),
+    upper_case_etags,
+)
 
 CONDITIONS = {
     "ceph": both(CEPH, edits_header("etag", lambda _: None, ["POST"])),
@@ -217,6 +299,7 @@ OBJECTS = {
     "missing_keys_denied": both(denies_missing_keys, BY_TIME),
     "weak_etags": edits_header("etag", lambda etag: f"W/{etag}"),
     "etags_not_md5": encrypts,
+    "etags_in_upper_case": upper_case_etags,
     "etags_changed_in_reads": edits_header("etag", lambda etag: etag[:-1] + '-gzip"', ["GET", "HEAD"]),
     "etags_missing_in_listings": edits_body(b"<ListBucketResult", b"<ETag>.*?</ETag>", b""),
     "etags_changed_in_listings": edits_body(b"<ListBucketResult", b"<ETag>", b"<ETag>x"),

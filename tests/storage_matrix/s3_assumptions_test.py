@@ -45,6 +45,7 @@ AFFECT_UPLOADS = {
     "checksum_needed",
     "weak_etags",
     "etags_not_md5",
+    "etags_in_upper_case",
     "upload_reply_renamed",
     "multipart_rejected",
 }

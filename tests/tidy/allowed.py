@@ -46,6 +46,7 @@ SLEEPS = {
     "ragfs/backends/local/entry_lock.cc": "the kernel has no timed wait for a file lock",
     "ragfs/backends/local/name_lock.cc": "the kernel has no timed wait for a file lock",
     "ragfs/backends/local/non_local_reader.cc": "backoff while another host changes the file",
+    "ragfs/backends/s3/listing/late_listings.cc": "polls until the store lists new objects",
     "ragfs/cache/coherence/mutation.cc": "waits until a late request can no longer be applied",
     "ragfs/cli/commands/tour.cc": "polls until all directories are watched",
     "ragfs/clients/s3/credential_process.cc": "polls for the exit of a child process",

@@ -43,6 +43,8 @@ Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
   RAGFS_RETURN_IF_ERROR(profile);
   if (config.region.empty()) config.region = profile->region.empty() ? "us-east-1" : profile->region;
   if (config.endpoint.empty()) config.endpoint = profile->endpoint;
+  RAGFS_RETURN_IF_ERROR(check_no_line_break("s3fs region (or AWS_REGION)", config.region));
+  RAGFS_RETURN_IF_ERROR(check_no_line_break("s3fs endpoint (or AWS_ENDPOINT_URL)", config.endpoint));
   if (address_has_credentials(config.endpoint)) {
     return fail(ErrorCode::config,
                 "s3fs: the endpoint contains a user, password or parameter; give the keys separately");
@@ -83,7 +85,8 @@ std::vector<std::string> store_warnings(const Bucket& bucket) {
     warnings.emplace_back(
         "the store does not enforce conditional writes, so lock files, exclusive creates, appends and partial writes "
         "are atomic only among the processes of one user and host, or those with one cache.coordination.redis; a "
-        "concurrent write by any other process can be lost");
+        "concurrent write by any other process can be lost. Every cache hit also costs a request, unless only one host "
+        "uses the bucket and cache.coordination.single_host is true");
   }
   return warnings;
 }
@@ -91,7 +94,8 @@ std::vector<std::string> store_warnings(const Bucket& bucket) {
 // A version starts with the ETag. On most stores, the ETag of a single-part upload is the MD5 of the content.
 bool etag_proves_content(std::string_view version, std::string_view data) {
   constexpr size_t kMd5Digits = 32;
-  return version.size() > kMd5Digits && version[kMd5Digits] == '-' && version.starts_with(md5_hex(data));
+  return version.size() > kMd5Digits && version[kMd5Digits] == '-' &&
+         lower_case_etag(version.substr(0, kMd5Digits)) == md5_hex(data);
 }
 
 }  // namespace

@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <set>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_text.h"
+#include "ragfs/clients/s3/aws_profile.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -21,6 +23,11 @@ bool is_bucket_name(std::string_view name) {
            c == '_';
   };
   return name.size() >= 3 && name.size() <= 255 && std::ranges::all_of(name, allowed);
+}
+
+// `variable` is the environment variable that has supplied the secret, or "".
+Result<void> check_secret_line(std::string_view field, const std::string& variable, std::string_view value) {
+  return check_no_line_break(variable.empty() ? fmt::format("s3fs {}", field) : variable, value);
 }
 
 }  // namespace
@@ -39,6 +46,9 @@ Result<void> S3Config::validate() const {
   if (access_key_id.empty() != secret_access_key.empty()) {
     return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }
+  RAGFS_RETURN_IF_ERROR(check_no_line_break("s3fs access_key_id", access_key_id));
+  RAGFS_RETURN_IF_ERROR(check_secret_line("secret_access_key", secret_access_key_env, secret_access_key.value()));
+  RAGFS_RETURN_IF_ERROR(check_secret_line("session_token", session_token_env, session_token));
   const bool uses_kms = server_side_encryption == "aws:kms" || server_side_encryption == "aws:kms:dsse";
   if (!uses_kms && !server_side_encryption.empty() && server_side_encryption != "AES256") {
     return invalid_setting("server_side_encryption", server_side_encryption, "AES256, aws:kms or aws:kms:dsse");

@@ -10,11 +10,13 @@
 #include <cstring>
 #include <map>
 
+#include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/transfer/host_directory.h"
+#include "ragfs/clients/s3/aws_profile.h"
 #include "ragfs/config/section_parser.h"
 
 namespace ragfs::cli {
@@ -64,6 +66,11 @@ Result<void> use_bucket(std::string_view location, MountConfig& mount) {
   const Result<Path> prefix = Path::parse(location.substr(slash));
   if (!prefix) return invalid_option("the prefix is too long or contains \"..\"");
   mount.s3.prefix = prefix->text().substr(1);
+  if constexpr (feature::kS3.built) {
+    // The URL cannot hold this setting. If the profile is unusable, opening the mount reports that.
+    const auto profile = s3::read_aws_profile("", [](const char* name) { return std::getenv(name); });
+    mount.s3.use_path_style = !(profile && profile->wants_virtual_hosts);
+  }
   return {};
 }
 

@@ -8,6 +8,7 @@
 #include <optional>
 #include <sstream>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 
 namespace ragfs::s3 {
@@ -114,7 +115,15 @@ class ProfileReader {
     out.ca_dir = variable("SSL_CERT_DIR");
     // In a CGI program, HTTP_PROXY is a request header.
     if (variable("http_proxy").empty() && variable("REQUEST_METHOD").empty()) out.http_proxy = variable("HTTP_PROXY");
+    out.wants_virtual_hosts = setting("s3.addressing_style") == "virtual";
     out.origin = choose_origin(out.credentials);
+    if (has_keys || identity_variable("AWS_ACCESS_KEY_ID").empty()) return out;
+    // OpenViking's own module accepts white space after the token, but not after the keys.
+    std::string& token = out.credentials.session_token;
+    token.erase(token.find_last_not_of(" \t\r\n") + 1);
+    RAGFS_RETURN_IF_ERROR(check_no_line_break("AWS_ACCESS_KEY_ID", out.credentials.access_key_id));
+    RAGFS_RETURN_IF_ERROR(check_no_line_break("AWS_SECRET_ACCESS_KEY", out.credentials.secret_access_key));
+    RAGFS_RETURN_IF_ERROR(check_no_line_break("AWS_SESSION_TOKEN", token));
     return out;
   }
 
@@ -229,6 +238,14 @@ class ProfileReader {
 };
 
 }  // namespace
+
+Result<void> check_no_line_break(std::string_view name, std::string_view value) {
+  const size_t first = value.find_first_of("\r\n");
+  if (first == std::string_view::npos) return {};
+  const bool is_at_end = value.find_first_not_of("\r\n", first) == std::string_view::npos;
+  return fail(ErrorCode::config,
+              fmt::format("{} {} a line break; remove it", name, is_at_end ? "ends with" : "contains"));
+}
 
 Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment, bool has_keys) {
   return ProfileReader(profile, environment).read(has_keys);

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <functional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "ragfs/clients/s3/signature.h"
@@ -40,7 +41,8 @@ struct AwsProfile {
   Credentials credentials;
   CredentialOrigin origin;
   std::string region;
-  std::string endpoint;  // of S3
+  std::string endpoint;              // of S3
+  bool wants_virtual_hosts = false;  // the s3 section has `addressing_style = virtual`
   std::string ca_file;
   std::string ca_dir;
   std::string http_proxy;  // HTTP_PROXY, the only proxy variable that botocore reads and libcurl does not
@@ -49,8 +51,13 @@ struct AwsProfile {
 // Looks up an environment variable like getenv(): returns its value, or nullptr if it is not set.
 using Environment = std::function<const char*(const char*)>;
 
+// Checks a credential, or another value that becomes a part of each request. `name` is its variable or setting.
+// Errors: config, without the value, if it has a line break. A file that was read into a variable often leaves one.
+Result<void> check_no_line_break(std::string_view name, std::string_view value);
+
 // An empty `profile` selects $AWS_PROFILE, or else "default". Errors: config if a named profile does not exist, unless
-// the environment has keys or `has_keys` says that the caller has its own.
+// the environment has keys or `has_keys` says that the caller has its own; also config if a key that is
+// taken from the environment has a line break.
 Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment, bool has_keys = false);
 
 // The files that hold or select the credentials of `profile`, whether or not they exist.

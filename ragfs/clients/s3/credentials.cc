@@ -7,6 +7,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/clients/s3/bucket_address.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -53,7 +54,7 @@ Result<std::unique_ptr<CredentialSource>> CredentialSource::open(const std::stri
   }
   if (origin.kind == Kind::web_identity && origin.url.empty()) {
     const std::string& sts_region = profile.region.empty() ? region : profile.region;
-    origin.url = fmt::format("https://sts.{}.amazonaws.com{}/", sts_region, sts_region.starts_with("cn-") ? ".cn" : "");
+    origin.url = fmt::format("https://sts.{}.{}/", sts_region, aws_domain(sts_region));
   }
   auto source = std::make_unique<CredentialSource>(Credentials());
   source->reads_secret_file_ = origin.kind == Kind::keys;

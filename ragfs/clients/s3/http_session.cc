@@ -173,8 +173,11 @@ Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
     const std::string line = value.empty() ? name + ";" : fmt::format("{}: {}", name, value);
     transfer->headers = curl_slist_append(transfer->headers, line.c_str());
   }
-  // Suppress headers that libcurl adds by default.
+  // Suppress headers that libcurl adds by default. Its Content-Type would not be signed, which Ceph refuses.
   for (const char* none : {"Expect:", "Accept:"}) transfer->headers = curl_slist_append(transfer->headers, none);
+  if (std::ranges::count(request.headers, "content-type", &Pairs::value_type::first) == 0) {
+    transfer->headers = curl_slist_append(transfer->headers, "Content-Type:");
+  }
   curl_easy_setopt(easy, CURLOPT_URL, request.url.c_str());
   curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
   curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
@@ -236,6 +239,8 @@ void HttpSession::collect(std::vector<Completion>& completed) {
     HttpResponse& response = transfer->response;
     response.status = static_cast<int>(status);
     response.fault = fault_of(code);
+    if (code == CURLE_COULDNT_RESOLVE_HOST) response.stage = ConnectStage::name_lookup;
+    if (code == CURLE_SSL_CONNECT_ERROR) response.stage = ConnectStage::tls_handshake;
     // Tinyproxy closes each connection unannounced. A write that raced with that would have an unknown outcome.
     if (response.header("via").contains("tinyproxy")) reuses_connections_ = false;
     // A connect timeout, or a proxy that refused the tunnel.

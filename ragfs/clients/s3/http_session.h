@@ -47,12 +47,16 @@ enum class HttpFault : uint8_t {
   unreadable,  // the request was sent, but its response does not fit into memory; a retry cannot help
 };
 
+// The step of opening a connection that has failed, where that step points to a wrong address.
+enum class ConnectStage : uint8_t { other, name_lookup, tls_handshake };
+
 struct HttpResponse {
   HttpFault fault = HttpFault::none;
   std::string problem;  // describes the fault
   int status = 0;
   Pairs headers;  // names in lower case
   std::string body;
+  ConnectStage stage = ConnectStage::other;              // of a fault
   std::string_view header(std::string_view name) const;  // "" = absent
 };
 

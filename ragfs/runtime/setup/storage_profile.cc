@@ -29,7 +29,7 @@ StorageProfile profile_of_location(const MountConfig& mount) {
             .may_span_hosts = true,
             .general_hint = "check that the S3 store is running and that s3.endpoint is reachable from this machine",
             .denial_hint = "check the S3 credentials, and their permissions on the bucket",
-            .config_hint = "check s3.bucket, s3.region, s3.endpoint and s3.ca_file"};
+            .config_hint = "check s3.bucket, s3.region, s3.endpoint, s3.use_path_style and s3.ca_file"};
   }
   if (mount.type == "sqlfs" && mount.sql.backend != "sqlite") {
     return {.probing = Probing::regular,

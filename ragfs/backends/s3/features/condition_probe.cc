@@ -183,6 +183,8 @@ class ConditionProbe {
     if (first_etag_.empty()) first_etag_ = written_etag_;
     if (written_etag_ == md5_hex(kProbeContent)) {
       endpoint_.features.etag_kind = EtagKind::md5;
+    } else if (lower_case_etag(written_etag_) == md5_hex(kProbeContent)) {
+      endpoint_.features.etag_kind = EtagKind::upper_case_md5;
     } else if (written_etag_ != first_etag_) {
       endpoint_.features.etag_kind = EtagKind::unique;
     }

@@ -149,7 +149,7 @@ bool is_aws_s3_host(std::string_view host) {
 void identify_store(Endpoint& endpoint, std::string_view server) {
   StoreFeatures& features = endpoint.features;
   // rclone's server also calls itself AmazonS3.
-  if (server == "AmazonS3" && is_aws_s3_host(endpoint.host)) features.is_aws = true;
+  if (server == "AmazonS3" && is_aws_s3_host(endpoint.address.host)) features.is_aws = true;
   if (features.is_aws || server.starts_with("MinIO")) {
     set_if_unknown(features.key_namespace, Namespace::flat);
     set_if_unknown(features.sorts_keys, Answer::yes);

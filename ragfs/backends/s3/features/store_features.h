@@ -41,6 +41,7 @@ enum class Answer : uint8_t { unknown, yes, no };
 enum class EtagKind : uint8_t {
   unknown,  // also if it is some other function of the content
   md5,
+  upper_case_md5,
   unique,  // differs for each write, as with SSE-KMS
 };
 

@@ -7,6 +7,7 @@
 #include <ranges>
 
 #include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/backends/s3/listing/late_listings.h"
 #include "ragfs/backends/s3/requests/range_reader.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
@@ -30,6 +31,11 @@ bool is_bookkeeping(const ListedObject& object) {
   return is_lock_file_name(name) || (is_own_object(name) && name != kPlaceholderName);
 }
 
+std::vector<std::string> object_keys(const std::unordered_map<std::string, std::string>& etags) {
+  const auto keys = std::views::keys(etags);
+  return {keys.begin(), keys.end()};
+}
+
 }  // namespace
 
 DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
@@ -47,7 +53,9 @@ Result<bool> DirectoryMove::is_unfinished() const {
   if (marker_name_.empty()) return false;
   RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> in_target, bucket_.head(call_.ctx, to_ + marker_name_));
   if (!in_target) return false;
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> source, bucket_.objects_below(call_.ctx, from_));
+  RAGFS_ASSIGN_OR_RETURN(const CompletedListing listing,
+                         list_with_keys(bucket_, call_.ctx, from_, {from_ + marker_name_}));
+  const std::vector<ListedObject>& source = listing.objects;
   if (std::ranges::count(source, from_ + marker_name_, &ListedObject::key) > 0) return true;
   // The source was removed by someone else before the target was complete.
   if (in_target->size != kCopiedMarker.size()) return false;
@@ -76,7 +84,7 @@ Result<void> DirectoryMove::plan() {
 Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets) {
   RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> objects, bucket_.objects_below(call_.ctx, prefix));
   for (const ListedObject& object : objects) {
-    moved_.emplace(object.key, object.etag);
+    const bool is_new = moved_.emplace(object.key, object.etag).second;
     if (is_bookkeeping(object)) continue;
     std::string key = to_ + object.key.substr(prefix.size());
     if (!other_sources_.empty() && !targets.insert(key).second) {
@@ -84,6 +92,7 @@ Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordere
       return fail(ErrorCode::already_exists,
                   fmt::format("{} and another key have the same path; move that file separately first", object.key));
     }
+    if (!is_new) continue;
     if (key.size() > kMaxKeyBytes) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: a key below it would exceed S3's length limit", to_));
     }
@@ -98,6 +107,18 @@ Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordere
 }
 
 Result<void> DirectoryMove::create_targets() {
+  RAGFS_ASSIGN_OR_RETURN(const bool was_late, create_planned_targets());
+  if (!was_late) return {};
+  // This store lists new objects late, so the plan may lack files that were written just before the move. The store has
+  // listed our copies by now, and those files are older.
+  copies_.clear();
+  directory_markers_.clear();
+  RAGFS_RETURN_IF_ERROR(plan());
+  if (copies_.empty() && directory_markers_.empty()) return {};
+  return drop_value(create_planned_targets());
+}
+
+Result<bool> DirectoryMove::create_planned_targets() {
   RAGFS_RETURN_IF_ERROR(copy_files());
   RAGFS_RETURN_IF_ERROR(create_directories());
   return verify_targets();
@@ -143,8 +164,11 @@ Result<void> DirectoryMove::put_directory_markers(const std::vector<Bucket::Put>
   return status;
 }
 
-Result<void> DirectoryMove::verify_targets() const {
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, to_));
+Result<bool> DirectoryMove::verify_targets() const {
+  // It is not enough that a HEAD finds a copy. If the store never lists it, it would be lost together with the source.
+  RAGFS_ASSIGN_OR_RETURN(const CompletedListing listing,
+                         wait_until_listed(bucket_, call_.ctx, to_, object_keys(created_)));
+  const std::vector<ListedObject>& listed = listing.objects;
   std::unordered_map<std::string_view, const Bucket::Copy*> copy_by_target;
   for (const Bucket::Copy& copy : copies_) copy_by_target.emplace(copy.to, &copy);
   for (const ListedObject& object : listed) {
@@ -156,7 +180,7 @@ Result<void> DirectoryMove::verify_targets() const {
     if (!same) return fail(ErrorCode::io, fmt::format("{} differs from {} after the copy", copy.to, copy.from));
   }
   const auto found = std::ranges::count_if(listed, [&](const auto& object) { return created_.contains(object.key); });
-  if (static_cast<size_t>(found) >= created_.size()) return {};
+  if (static_cast<size_t>(found) >= created_.size()) return listing.was_late;
   return fail(ErrorCode::io,
               fmt::format("{}: only {} of {} objects exist after the copy", to_, found, created_.size()));
 }
@@ -221,9 +245,17 @@ Result<void> DirectoryMove::copy_remaining() {
   }
   RAGFS_RETURN_IF_ERROR(plan());
   if (!copies_.empty() && !moved_.contains(from_ + marker_name_)) {
-    return fail(ErrorCode::would_block, fmt::format("{}: another process is cancelling this move; retry later", from_));
+    // The marker may be too new for the listing.
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> unlisted, bucket_.head(call_.ctx, from_ + marker_name_));
+    if (!unlisted) {
+      return fail(ErrorCode::would_block,
+                  fmt::format("{}: another process is cancelling this move; retry later", from_));
+    }
   }
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, to_));
+  std::vector<std::string> targets;
+  for (const Bucket::Copy& copy : copies_) targets.push_back(copy.to);
+  RAGFS_ASSIGN_OR_RETURN(const CompletedListing listing, list_with_keys(bucket_, call_.ctx, to_, targets));
+  const std::vector<ListedObject>& listed = listing.objects;
   std::unordered_map<std::string_view, const ListedObject*> existing;
   for (const ListedObject& object : listed) existing.emplace(object.key, &object);
   for (const Bucket::Copy& copy : copies_) {
@@ -244,7 +276,11 @@ Result<void> DirectoryMove::copy_remaining() {
 }
 
 Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags& known) const {
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, prefix));
+  const bool is_rollback = prefix == to_;
+  // A listing may lack the copies, which are new. The objects of the source have been listed before.
+  const std::vector<std::string> new_keys = is_rollback ? object_keys(known) : std::vector<std::string>();
+  RAGFS_ASSIGN_OR_RETURN(const CompletedListing listing, list_with_keys(bucket_, call_.ctx, prefix, new_keys));
+  const std::vector<ListedObject>& listed = listing.objects;
   std::vector<ListedObject> unchanged;
   std::string_view last_kept;  // the most recently visited key that is kept
   bool remove_directory = false;
@@ -265,7 +301,6 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
   }
   // Conditional deletes, where supported, protect objects that change after the listing.
   RAGFS_RETURN_IF_ERROR(bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true));
-  const bool is_rollback = prefix == to_;
   // A modified file in the target is not our copy, so it does not make a rollback incomplete.
   if (!status && !is_rollback) return status;
   RAGFS_RETURN_IF_ERROR(remove_move_marker(prefix));

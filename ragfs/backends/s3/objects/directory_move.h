@@ -48,17 +48,20 @@ class DirectoryMove {
  private:
   using Etags = std::unordered_map<std::string, std::string>;  // by key
 
-  // Lists the source and fills moved_, copies_ and directory_markers_.
+  // Lists the source, and adds the objects that are not yet in moved_ to it and to copies_ or directory_markers_.
   Result<void> plan();
   Result<void> plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets);
   // Creates copies_ and directory_markers_, and verifies them.
   Result<void> create_targets();
+  // Returns true if the store has listed the new objects late.
+  Result<bool> create_planned_targets();
   // Its steps. They return the first error, but add every object that may exist to created_, for roll_back().
   Result<void> copy_files();
   Result<void> create_directories();
   Result<void> put_directory_markers(const std::vector<Bucket::Put>& markers);
   // Checks with a listing that all of created_ exists, and that each copy has the expected size and ETag.
-  Result<void> verify_targets() const;
+  // Returns true if it had to wait for that listing (late_listings.h).
+  Result<bool> verify_targets() const;
   // Undoes a failed copy(): removes the copies and both move markers. With `target_exists`, keeps the target's
   // directory marker. The move stays unfinished if a removal fails or another process has resumed the move.
   void roll_back(bool target_exists);

@@ -1,6 +1,7 @@
 #include "ragfs/backends/s3/objects/object_remover.h"
 
 #include <algorithm>
+#include <cctype>
 
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/base/drop_value.h"
@@ -125,9 +126,15 @@ Result<ObjectRemover::Objects> ObjectRemover::list_with_file(const Context& ctx,
 std::string ObjectRemover::etag_of_token(PathView path, std::string_view token, Content content) const {
   const StoreFeatures& features = bucket_.endpoint().features;
   if (content == Content::unknown && !features.deletes_only_named_content()) return "";
-  if (features.etag_kind != EtagKind::md5) return "";
+  const EtagKind kind = features.etag_kind;
+  if (kind != EtagKind::md5 && kind != EtagKind::upper_case_md5) return "";
   // Only a read tells which spelling an escaped path has.
-  return codec_.has_file_key(path) && !codec_.is_escaped(path) ? md5_hex(token) : "";
+  if (!codec_.has_file_key(path) || codec_.is_escaped(path)) return "";
+  std::string etag = md5_hex(token);
+  if (kind == EtagKind::upper_case_md5) {
+    for (char& c : etag) c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
+  }
+  return etag;
 }
 
 Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path, std::string_view expected,

@@ -34,7 +34,7 @@ void keep_lock_for_late_request(const S3Request& request, const StoreFeatures& f
   if (!request.conditions_are_optional) return;  // with an IntentLock, only a lock file; tokens never repeat
   if (features.etag_kind == EtagKind::unknown) return lock.keep_until_expiry(exclusive);
 
-  const std::string_view etag = without_quotes(if_match->second);
+  const std::string etag = lower_case_etag(without_quotes(if_match->second));
   if (etag == md5_hex(request.body)) return;  // it replaces only its own content
   lock.forbid(state_with_etag(request.key, etag));
   lock.forbid(state_with_any_etag(request.key));

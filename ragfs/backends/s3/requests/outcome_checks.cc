@@ -113,7 +113,7 @@ CheckedOutcome outcome_of_overwrite(const KeyState& state, const std::function<s
                                     RequestGroup& group, const Attempts& attempts) {
   if (!state.exists() || state.precedes(attempts, group)) return NotApplied();
   const ObjectMeta& current = **state.object;
-  if (current.etag == expected_etag()) return applied(current);
+  if (lower_case_etag(current.etag) == expected_etag()) return applied(current);
   return changed_since(state.key());  // a retry could undo that later write
 }
 

@@ -11,6 +11,7 @@
 #include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/backends/s3/requests/endpoint_advice.h"
 #include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/pending_request.h"
@@ -79,8 +80,11 @@ bool rejects_credentials(const S3Response& response) {
 
 bool denies_access(const S3Response& response) { return response.error && response.error->code == "AccessDenied"; }
 
+// Alibaba OSS has a code for each of its rate limits, such as TotalQpsLimitExceeded or UploadTrafficRateLimitExceeded.
 bool is_slow_down(const S3Response& response) {
-  return response.status == 503 && response.error && response.error->code.starts_with("SlowDown");
+  if (response.status != 503 || !response.error) return false;
+  const std::string& code = response.error->code;
+  return code.starts_with("SlowDown") || code.ends_with("LimitExceeded") || code == "PartitionQpsLimitted";
 }
 
 // The delay that the store asks for, or 0.
@@ -96,29 +100,10 @@ int64_t retry_after_ms(const HttpResponse& http) {
 Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source, HttpLimits limits)
     : config(settings),
       key_base(KeyCodec(settings.prefix, "").base()),
+      address(bucket_address(settings)),
       credentials(std::move(source)),
       sessions(std::move(limits), static_cast<size_t>(settings.max_calls)),
-      outage(settings.stall_timeout_ms * kOutageBudgetFactor) {
-  std::string_view rest = config.endpoint;
-  std::string scheme = config.disable_ssl ? "http://" : "https://";
-  if (const size_t at = rest.find("://"); at != std::string_view::npos) {
-    scheme = rest.substr(0, at + 3);
-    rest.remove_prefix(at + 3);
-  }
-  while (rest.ends_with('/')) rest.remove_suffix(1);
-  const size_t slash = rest.find('/');
-  host = rest.substr(0, slash);
-  if (slash != std::string_view::npos) path_base = rest.substr(slash);
-  // A proxy removes the default port from the Host header, which would invalidate the signature.
-  if (host.ends_with(scheme == "http://" ? ":80" : ":443")) host.erase(host.rfind(':'));
-  if (host.empty()) host = fmt::format("s3.{}.amazonaws.com", config.region);
-  if (config.use_path_style) {
-    path_base += "/" + config.bucket;
-  } else {
-    host = config.bucket + "." + host;
-  }
-  scheme_and_host = scheme + host;
-}
+      outage(settings.stall_timeout_ms * kOutageBudgetFactor) {}
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
   RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Loan session, endpoint.sessions.acquire(ctx.deadline));
@@ -145,8 +130,8 @@ size_t RequestGroup::start(S3Request request) {
   adapt_request(endpoint_->features, request);
   add_checksum(request);
   auto pending = std::make_unique<PendingRequest>();
-  pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
-  if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
+  pending->path = endpoint_->address.path + "/" + uri_encode(request.key, /*keep_slash=*/true);
+  if (request.key.empty() && endpoint_->address.is_path_style) pending->path.pop_back();
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);
   if (Result<void> safe = check_backslashes(*endpoint_, *this, request); !safe) {
@@ -209,17 +194,17 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
   const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
   const std::string date = amz_date(now_s);
   Pairs headers = pending.request.headers;
-  headers.emplace_back("host", endpoint_->host);
+  headers.emplace_back("host", endpoint_->address.host);
   headers.emplace_back("x-amz-content-sha256", pending.body_sha256);
   headers.emplace_back("x-amz-date", date);
   if (!pending.signed_with->session_token.empty()) {
     headers.emplace_back("x-amz-security-token", pending.signed_with->session_token);
   }
-  const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
-  headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
   if (pending.request.body.data() != nullptr && pending.request.method == "POST") {
     headers.emplace_back("content-type", "application/xml");
   }
+  const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
+  headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
   if (pending.request.method == "GET" || pending.request.method == "HEAD") {
     // For proxies. These are not signed, because a proxy may change them.
     headers.emplace_back("cache-control", "no-cache");
@@ -227,7 +212,7 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
   }
   HttpRequest http;
   http.method = pending.request.method;
-  http.url = endpoint_->scheme_and_host + pending.path + (pending.query.empty() ? "" : "?" + pending.query);
+  http.url = endpoint_->address.origin() + pending.path + (pending.query.empty() ? "" : "?" + pending.query);
   http.headers = std::move(headers);
   http.body = pending.request.body;
   http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
@@ -365,8 +350,12 @@ S3Response RequestGroup::interpret(const PendingRequest& pending, HttpResponse h
 
 void RequestGroup::on_transport_fault(PendingRequest& pending, const HttpResponse& http) {
   S3Stats& stats = endpoint_->stats;
-  const std::string message =
-      fmt::format("s3 {} at {}: {}", describe_request(pending.request), endpoint_->scheme_and_host, http.problem);
+  std::string message =
+      fmt::format("s3 {} at {}: {}", describe_request(pending.request), endpoint_->address.origin(), http.problem);
+  if (!endpoint_->has_responded) {
+    if (const std::string advice = connection_advice(http, endpoint_->config); !advice.empty())
+      message += "; " + advice;
+  }
   switch (http.fault) {
     case HttpFault::none: return;
     case HttpFault::permanent: return pending.on_result(AttemptEnd::not_started, fail(ErrorCode::config, message));

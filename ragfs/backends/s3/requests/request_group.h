@@ -32,6 +32,7 @@
 #include "ragfs/backends/s3/requests/s3_xml.h"
 #include "ragfs/backends/s3/requests/write_times.h"
 #include "ragfs/backends/s3/s3_config.h"
+#include "ragfs/clients/s3/bucket_address.h"
 #include "ragfs/clients/s3/credentials.h"
 #include "ragfs/clients/s3/session_pool.h"
 #include "ragfs/fs/tracked_call.h"
@@ -43,10 +44,8 @@ struct Endpoint {
   Endpoint(const S3Config& config, std::unique_ptr<CredentialSource> source, HttpLimits limits = {});
 
   const S3Config config;
-  const std::string key_base;   // KeyCodec::base() of the mount
-  std::string scheme_and_host;  // "https://bucket.s3.eu-west-1.amazonaws.com"
-  std::string host;             // the Host header that is signed
-  std::string path_base;        // "/bucket" with path style, "" without
+  const std::string key_base;  // KeyCodec::base() of the mount
+  const BucketAddress address;
   const std::unique_ptr<CredentialSource> credentials;
   std::atomic<int64_t> clock_offset_s{0};  // the store's clock minus the local clock
   std::atomic<bool> has_responded{false};  // an HTTP response has arrived, with any status

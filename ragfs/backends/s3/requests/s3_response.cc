@@ -3,6 +3,7 @@
 
 #include <cerrno>
 
+#include "ragfs/backends/s3/requests/endpoint_advice.h"
 #include "ragfs/backends/s3/requests/request_group.h"
 #include "ragfs/base/secret_text.h"
 
@@ -37,6 +38,14 @@ std::string region_advice(const S3Response& response) {
   if (region.empty() && response.error) region = response.error->region;
   if (region.empty()) return "check region and endpoint";
   return fmt::format("the bucket is in region {}; set region to it", region);
+}
+
+std::optional<ErrorDiagnosis> diagnose_address(const S3Response& response, std::string_view operation,
+                                               const S3Config& config) {
+  const std::string_view code = response.error ? std::string_view(response.error->code) : "";
+  std::string advice = address_advice(response.http, code, /*is_listing=*/operation == "listing", config);
+  if (advice.empty()) return std::nullopt;
+  return ErrorDiagnosis{ErrorCode::config, std::move(advice)};
 }
 
 // Recognizes the errors that an operator must fix. Error codes come first, because many share the status 403 or 404.
@@ -119,7 +128,7 @@ bool proves_success(const S3Request& request, const S3Response& response) {
   const std::string_view etag = without_quotes(response.http.header("etag"));
   if (!request.is_slow) return !etag.empty();
   // A store that cannot copy stores the empty body of the request instead; see Bucket::parse_copy().
-  if (request.method == "PUT" && response.http.body.empty()) return etag == md5_hex("");
+  if (request.method == "PUT" && response.http.body.empty()) return lower_case_etag(etag) == md5_hex("");
   return parse_stored(response.http.body).has_value();
 }
 
@@ -127,7 +136,8 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
   const std::string code = response.error ? response.error->code : fmt::format("status {}", response.status);
   std::string detail = response.error ? response.error->message : std::string();
   while (detail.ends_with('.')) detail.pop_back();
-  std::optional<ErrorDiagnosis> diagnosis = diagnose_setup(response, code, config);
+  std::optional<ErrorDiagnosis> diagnosis = diagnose_address(response, operation, config);
+  if (!diagnosis) diagnosis = diagnose_setup(response, code, config);
   if (!diagnosis) diagnosis = diagnose_request(response, code, operation);
 
   std::string text = fmt::format("s3 {}: {}", operation, code);

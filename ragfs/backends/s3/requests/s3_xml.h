@@ -72,5 +72,8 @@ Result<StoredObject> parse_stored(std::string_view body);
 int64_t parse_http_time(std::string_view text);
 // Removes the quotes of an ETag, and the prefix "W/" that marks a weak ETag in HTTP.
 std::string_view without_quotes(std::string_view etag);
+// Returns the form in which an ETag is compared with an MD5 that was computed here. Alibaba OSS writes its digits in
+// upper case. An ETag that is sent back to the store must keep its case.
+std::string lower_case_etag(std::string_view etag);
 
 }  // namespace ragfs::s3
