@@ -14,6 +14,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/config/backup_rules.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/config/null_prefix.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -29,6 +30,7 @@ class MountParameters {
 
   // Does not count as a use.
   Json peek(std::string_view key) const { return parameters_.value(std::string(key), Json()); }
+  bool is_explicit_null(std::string_view key) const { return parameters_.contains(key) && peek(key).is_null(); }
 
   void read(std::string_view key, std::string& value) {
     if (use(key, Json::value_t::string) && peek(key) != "None") value = peek(key).get<std::string>();
@@ -129,6 +131,8 @@ void parse_queuefs(MountParameters& in, bool has_runtime, QueueSection& queue) {
   } else if (backend == "sqlite" || backend == "sqlite3") {
     in.read_fields(queue_fields(), &queue, {"db_path", "recover_stale_sec", "busy_timeout_ms"});
     if (queue.db_path.empty()) in.reject("queuefs db_path is required when backend=sqlite or backend=sqlite3");
+  } else if (in.peek("backend").is_null()) {
+    in.warnings().emplace_back("queuefs has no backend, so its messages are lost at exit; set sqlite, cache or memory");
   } else if (backend != "memory" || in.peek("backend") == "None") {
     in.reject(fmt::format("unsupported queue backend: {} (valid: memory, sqlite, sqlite3, cache)",
                           in.peek("backend").get<std::string>()));
@@ -147,6 +151,11 @@ void parse_sqlfs(MountParameters& in, SqlSection& sql) {
     // For an empty path, SQLite creates a temporary file that only one connection can see.
     sql.temporary = in.peek("db_path") == "";
     if (sql.temporary) sql.pool_size = 1;
+    // This is upstream's default, on which programs may rely, so it is no error as in a configuration file.
+    if (sql.db_path.empty()) {
+      in.warnings().emplace_back(
+          "sqlfs has no database, so its files are lost at exit; set db_path to a file or to :memory:");
+    }
     return;
   }
   if (backend != "postgresql" && backend != "mysql" && backend != "mariadb" && backend != "tidb") {
@@ -159,11 +168,13 @@ void parse_sqlfs(MountParameters& in, SqlSection& sql) {
   if (sql.database.empty()) in.reject("sqlfs database is required when backend=" + backend);
 }
 
-void parse_s3fs(MountParameters& in, S3Section& s3) {
+void parse_s3fs(MountParameters& in, bool is_backup, S3Section& s3) {
   in.read_fields(s3_fields(), &s3,
                  {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
                   "directory_marker_mode", "server_side_encryption", "sse_kms_key_id", "disable_ssl", "use_path_style",
                   "disable_batch_delete", "auto_detect_content_type", "stall_timeout_ms", "attempts"});
+  if (in.peek("prefix") == "None") s3.prefix = "None";
+  mark_null_prefix(s3, in.is_explicit_null("prefix"), is_backup);
   bool use_ssl = !s3.disable_ssl;
   in.read("use_ssl", use_ssl);
   s3.disable_ssl = !use_ssl;
@@ -253,7 +264,7 @@ Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, 
     parse_sqlfs(in, mount.sql);
   } else if (type == "s3fs") {
     parse_cache_parameters(in, {"cache_ttl", "stat_cache_ttl"}, mount);
-    parse_s3fs(in, mount.s3);
+    parse_s3fs(in, !mount.name.empty(), mount.s3);
   } else if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
     in.reject(fmt::format("Plugin '{}' not registered", type), ErrorCode::plugin);
   }

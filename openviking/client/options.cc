@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -45,7 +46,6 @@ std::unexpected<ClientError> upstream_error(const OvConfError& error, const Json
     return bad_value(conf.has("cache") ? "cache-backed PathLock requires cache.provider=redis"
                                        : "top-level cache config is required for cache-backed PathLock");
   }
-  if (error.is_unknown_key) return bad_cache("unsupported cache.redis field: " + name);
   if (key == "cache" || name == "cachefs") return bad_cache("cache and cachefs must be objects");
   if (name == "provider") return bad_cache("unsupported cache.provider: " + value + "; expected redis or dynamic");
   if (name == "library" && value.empty()) return bad_cache("cache dynamic provider library must not be empty");
@@ -91,6 +91,13 @@ ClientResult<void> replace_cache(Json section, JsonDocument& conf) {
   }
   if (!is_used && conf.at("storage.agfs.pathlock.provider") == "cache") {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
+  }
+  // OpenViking omits the unknown keys of ov.conf from this section, so one that remains is the caller's mistake.
+  if (provider == "redis" && section[provider].is_object()) {
+    for (const auto& entry : section[provider].items()) {
+      if (std::ranges::count(ov_redis_keys(), entry.key()) == 0)
+        return bad_cache("unsupported cache.redis field: " + entry.key());
+    }
   }
   conf.replace("cache.provider", provider);
   conf.replace("cache.params", section[provider]);

@@ -34,7 +34,7 @@ std::string occupied_location(MountConfig storage) {
     return fmt::format("{}:{}:{}/{}", sql.backend, canonical_server(sql.host), sql.port, sql.database);
   }
   const std::string& path = storage.type == "sqlfs" ? sql.db_path : storage.local_dir;
-  if (path.empty()) return "";
+  if (path.empty() || !storage.is_persistent()) return "";
   std::error_code error;
   const std::filesystem::path real = std::filesystem::weakly_canonical(std::filesystem::absolute(path, error), error);
   if (error) return path;
@@ -55,6 +55,9 @@ Result<void> check_backup(const MountConfig& mount, const MountConfig& backup, s
     if (type == "queuefs" || type == "serverinfofs" || type == "kvfs") {
       return reject(fmt::format("cannot be copied from or to {}; use localfs, s3fs, sqlfs or memfs", type));
     }
+  }
+  if (backup.type == "sqlfs" && backup.sql.backend == "sqlite" && backup.sql.db_path.empty()) {
+    return reject("has no db_path, so its copy would be lost at exit; set an SQLite file");
   }
   const std::string location = occupied_location(backup);
   const auto overlaps = [&](const MountConfig& other) {

@@ -115,7 +115,9 @@ class Validator {
       check_storage(mount, field);
       for (size_t j = 0; j < mount.backups.size(); ++j) {
         const std::string backup_field = fmt::format("{}.backups[{}]", field, j);
+        const size_t problems_before = problems_.size();
         check_storage(mount.backups[j], backup_field);
+        if (problems_.size() > problems_before) continue;
         const Result<void> valid = check_backup(mount, mount.backups[j], config_.mounts);
         if (!valid) add_problem(backup_field, valid.error().message);
       }
@@ -148,6 +150,11 @@ class Validator {
     check_mount_type("sqlfs", mount, field + ".sql", mount.sql != defaults.sql);
     check_mount_type("queuefs", mount, field + ".queue", mount.queue != defaults.queue);
     if (mount.type == "sqlfs") check_sql(mount.sql, field + ".sql.");
+    if (mount.type == "queuefs" && mount.queue.db_path.empty() && !mount.queue.in_redis) {
+      add_problem(
+          field + ".queue.db_path",
+          "is missing; set an SQLite file or `in_redis: true`, or \":memory:\" for messages that are lost at exit");
+    }
   }
 
   void check_s3(const S3Section& s3, const std::string& field) {
@@ -169,6 +176,10 @@ class Validator {
     if (sql.backend == "sqlite") {
       if (sql.host != defaults.host || !sql.database.empty() || !sql.user.empty()) {
         add_problem(field + "backend", "sqlite takes no host, user or database; set backend to postgresql or mariadb");
+      } else if (sql.db_path.empty()) {
+        add_problem(
+            field + "db_path",
+            "is missing; set an SQLite file or another backend, or \":memory:\" for files that are lost at exit");
       }
       return;
     }
@@ -380,7 +391,7 @@ Result<void> Config::validate() const { return Validator(*this).run(); }
 bool MountConfig::is_persistent() const {
   if (custom_backend != nullptr) return !custom_backend->traits().process_local;
   if (type == "sqlfs") return sql.backend != "sqlite" || (!sql.db_path.empty() && sql.db_path != ":memory:");
-  if (type == "queuefs") return !queue.in_redis && !queue.db_path.empty();
+  if (type == "queuefs") return !queue.in_redis && !queue.db_path.empty() && queue.db_path != ":memory:";
   return type == "localfs" || type == "s3fs";
 }
 

@@ -48,6 +48,7 @@ struct Field {
   bool non_empty = false;   // text must not be ""
   bool command = false;     // an executable; a name without a slash is left for a $PATH lookup
   bool host_path = false;   // a local path: expands "~/"; relative to the configuration file's directory
+  bool database = false;    // an SQLite file, or ":memory:"
   bool tree_paths = false;  // RAGFS paths, which must begin with '/'
   bool reloadable = false;  // `ragfs serve` applies a change on SIGHUP
 
@@ -72,6 +73,7 @@ struct Field {
   Field&& not_empty() && { return non_empty = true, std::move(*this); }
   Field&& is_host_path() && { return host_path = true, std::move(*this); }
   Field&& is_command() && { return command = host_path = true, std::move(*this); }
+  Field&& is_database_path() && { return database = host_path = true, std::move(*this); }
   Field&& is_reloadable() && { return reloadable = true, std::move(*this); }
   Field&& are_tree_paths() && { return tree_paths = true, std::move(*this); }
 };

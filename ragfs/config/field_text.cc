@@ -8,13 +8,14 @@
 #include "ragfs/config/fields.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
+#include "ragfs/config/variables.h"
 
 namespace ragfs {
 namespace {
 
 std::string quote_text(const std::string& text) {
   std::string out = "\"";
-  for (const char c : text) {
+  for (const char c : escape_variables(text)) {
     if (c == '"' || c == '\\') {
       out += '\\';
       out += c;

@@ -4,33 +4,27 @@
 
 #include <algorithm>
 #include <charconv>
-#include <cstdlib>
 #include <ranges>
 #include <sstream>
 #include <vector>
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/node.h"
+#include "ragfs/config/variables.h"
 
 namespace ragfs {
 namespace {
 
-// Unset variables stay unchanged.
-std::string expand_variables(std::string_view text) {
-  constexpr std::string_view kNameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
-  std::string out;
-  for (size_t dollar = text.find('$'); dollar != std::string_view::npos; dollar = text.find('$')) {
-    out += text.substr(0, dollar);
-    text.remove_prefix(dollar);
-    const bool has_braces = text.starts_with("${");
-    const size_t begin = has_braces ? 2 : 1;
-    const size_t end = std::min(text.find_first_not_of(kNameCharacters, begin), text.size());
-    const char* value = std::getenv(std::string(text.substr(begin, end - begin)).c_str());
-    if (has_braces && !text.substr(end).starts_with('}')) value = nullptr;
-    out += value == nullptr ? "$" : value;
-    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);  // begin - 1 is the length of the closing brace
-  }
-  return out += text;
+// Names the usual mistakes that the library's messages describe only as unexpected input. `rest` starts at the error.
+std::string_view json_advice(std::string_view before, std::string_view rest, std::string_view reason) {
+  const std::string_view previous = before.substr(0, before.find_last_not_of(" \t\r\n") + 1);
+  if (reason.contains("UTF-8")) return "; save the file as UTF-8";
+  if (reason.contains("invalid string")) return "";
+  if (rest.starts_with('/') || rest.starts_with('#')) return "; JSON has no comments";
+  if (rest.starts_with('\'')) return "; use double quotes";
+  if (rest.starts_with('$')) return "; the environment variable at this place is not set";
+  if ((rest.starts_with('}') || rest.starts_with(']')) && previous.ends_with(',')) return "; remove the last comma";
+  return "";
 }
 
 std::unexpected<Error> syntax_error(std::string_view text, std::string_view file,
@@ -45,8 +39,8 @@ std::unexpected<Error> syntax_error(std::string_view text, std::string_view file
     reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
   }
   reason = reason.substr(0, reason.find("; last read"));  // the rest quotes the file, which may hold secrets
-  return fail(ErrorCode::config,
-              fmt::format("{}:{}:{}: not valid JSON: {}", file, line, offset - line_start + 1, reason));
+  return fail(ErrorCode::config, fmt::format("{}:{}:{}: not valid JSON: {}{}", file, line, offset - line_start + 1,
+                                             reason, json_advice(before, text.substr(offset), reason)));
 }
 
 }  // namespace
@@ -54,6 +48,7 @@ std::unexpected<Error> syntax_error(std::string_view text, std::string_view file
 Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::string& file) {
   constexpr size_t kMaxKeyBytes = 128;  // bounds `lines_`; no setting has a longer key
   RAGFS_RETURN_IF_ERROR(check_config_text(text, file));
+  if (text.contains('\0')) return fail(ErrorCode::config, fmt::format("{}: {}", file, kNulBytesAdvice));
   const std::string expanded = expand_variables(text);
   std::istringstream input(expanded);
   JsonDocument document;
@@ -88,8 +83,12 @@ Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::strin
   return document;
 }
 
-const nlohmann::json& JsonDocument::at(std::string_view key) const {
+const nlohmann::json& JsonDocument::absent() {
   static const nlohmann::json kAbsent;
+  return kAbsent;
+}
+
+const nlohmann::json& JsonDocument::at(std::string_view key) const {
   const nlohmann::json* value = &root_;
   for (const auto name : std::views::split(key, '.')) {
     const std::string text(name.begin(), name.end());
@@ -97,7 +96,7 @@ const nlohmann::json& JsonDocument::at(std::string_view key) const {
     (void)std::from_chars(text.data(), text.data() + text.size(), index);
     const bool is_element = value->is_array() && index < value->size();
     const auto found = is_element ? value->begin() + static_cast<std::ptrdiff_t>(index) : value->find(text);
-    if (found == value->end()) return kAbsent;
+    if (found == value->end()) return absent();
     value = &*found;
   }
   return *value;

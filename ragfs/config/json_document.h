@@ -23,6 +23,8 @@ class JsonDocument {
   // Returns null if `key` is absent. The result is valid until the next replace().
   const nlohmann::json& at(std::string_view key) const;
   bool has(std::string_view key) const { return !at(key).is_null(); }
+  // Whether `key` is present with the value null.
+  bool is_explicit_null(std::string_view key) const { return !has(key) && &at(key) != &absent(); }
   // Creates the enclosing sections if necessary.
   void replace(std::string_view key, nlohmann::json value);
 
@@ -32,6 +34,8 @@ class JsonDocument {
   int line(std::string key) const;
 
  private:
+  static const nlohmann::json& absent();
+
   nlohmann::json root_;
   std::string file_;
   std::map<std::string, int> lines_;

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <optional>
 #include <sstream>
 
 #include "ragfs/base/file_io.h"
@@ -73,15 +74,23 @@ struct Converter {
   }
 };
 
-// Records the line on which the value of the most recent document begins.
+// A scalar that may be quoted.
+struct QuotedScalar {
+  YAML::Mark start;
+  bool holds_key = false;  // its text looks like `key: value`
+};
+
+// Records the line on which the value of the most recent document begins, and the most recent scalar if it is quoted.
 class DocumentLines final : public YAML::EventHandler {
  public:
   void OnDocumentStart(const YAML::Mark&) override { line_ = 0; }
   void OnDocumentEnd() override {}
   void OnNull(const YAML::Mark& mark, YAML::anchor_t) override { record(mark); }
   void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override { record(mark); }
-  void OnScalar(const YAML::Mark& mark, const std::string&, YAML::anchor_t, const std::string&) override {
+  void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string& text) override {
     record(mark);
+    quoted_.reset();
+    if (tag != "?") quoted_ = QuotedScalar{.start = mark, .holds_key = text.contains(": ")};  // "?" marks a plain one
   }
   void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
     record(mark);
@@ -92,21 +101,71 @@ class DocumentLines final : public YAML::EventHandler {
   }
   void OnMapEnd() override {}
   int line() const { return line_ == 0 ? 1 : line_; }
+  const std::optional<QuotedScalar>& last_quoted() const { return quoted_; }
 
  private:
   void record(const YAML::Mark& mark) {
     if (line_ == 0) line_ = mark.line + 1;
   }
   int line_ = 0;
+  std::optional<QuotedScalar> quoted_;
 };
 
-// Returns the line on which a second document begins, or 0 if there is none. YAML::LoadAll() is not usable, because it
-// loops forever on input such as `,`.
-int second_document_line(const std::string& text) {
-  std::istringstream stream(text);
-  YAML::Parser parser(stream);
+struct YamlScan {
   DocumentLines lines;
-  return parser.HandleNextDocument(lines) && parser.HandleNextDocument(lines) ? lines.line() : 0;
+  bool has_second_document = false;
+  std::optional<YAML::Exception> error;
+};
+
+// Reads at most two documents. YAML::LoadAll() is not usable, because it loops forever on input such as `,`.
+void scan_yaml(const std::string& text, YamlScan& scan) {
+  std::istringstream input(text);
+  try {
+    YAML::Parser parser(input);
+    scan.has_second_document = parser.HandleNextDocument(scan.lines) && parser.HandleNextDocument(scan.lines);
+  } catch (const YAML::Exception& error) {
+    scan.error.emplace(error);
+  }
+}
+
+// yaml-cpp accepts the end of the file inside quotes if a line break precedes it, so this appends other characters.
+// They are four bytes, which are whole characters in each encoding that yaml-cpp reads.
+bool ends_inside_quotes(const std::string& text) {
+  YamlScan scan;
+  scan_yaml(text + "####", scan);
+  return scan.error && scan.error->msg == YAML::ErrorMsg::EOF_IN_SCALAR;
+}
+
+bool is_indented_with_tab(std::string_view text, int line_index) {
+  for (int i = 0; i < line_index; ++i) text.remove_prefix(text.contains('\n') ? text.find('\n') + 1 : text.size());
+  return text.substr(0, text.find_first_not_of(" \t")).contains('\t');
+}
+
+std::unexpected<Error> yaml_error(std::string_view file, const YAML::Mark& mark, std::string_view reason) {
+  const int line = mark.is_null() ? 1 : mark.line + 1;
+  const int column = mark.is_null() ? 1 : mark.column + 1;
+  return fail(ErrorCode::config, fmt::format("{}:{}:{}: not valid YAML: {}", file, line, column, reason));
+}
+
+Result<void> check_yaml_syntax(const std::string& text, std::string_view file) {
+  YamlScan scan;
+  scan_yaml(text + "\n", scan);  // with the line break, the parser reports where a quote without an end begins
+  const std::optional<QuotedScalar>& quoted = scan.lines.last_quoted();
+  if (quoted && ends_inside_quotes(text)) {
+    return yaml_error(file, quoted->start, "the closing quote is missing");
+  }
+  if (scan.has_second_document) {
+    return fail(ErrorCode::config,
+                fmt::format("{}:{}: a second document begins; one is expected", file, scan.lines.line()));
+  }
+  if (!scan.error) return {};
+  const YAML::Mark& mark = scan.error->mark;
+  std::string reason = scan.error->msg.substr(0, scan.error->msg.find(": "));  // the rest quotes the file
+  if (quoted && quoted->holds_key)
+    reason += fmt::format("; is a closing quote missing on line {}?", quoted->start.line + 1);
+  if (is_indented_with_tab(text, mark.line)) reason += "; indent with spaces, not with tabs";
+  if (text.contains('\0')) reason += fmt::format("; {}", kNulBytesAdvice);
+  return yaml_error(file, mark, reason);
 }
 
 }  // namespace
@@ -142,26 +201,28 @@ Result<void> check_config_text(std::string_view text, std::string_view file) {
     return fail(ErrorCode::config,
                 fmt::format("{}: larger than {} bytes; not a configuration file", file, kMaxConfigBytes));
   }
-  if (text.find('\0') != std::string_view::npos) {
-    return fail(ErrorCode::config, fmt::format("{}: contains a NUL byte; not a configuration file", file));
+  // A crash can leave zeros in place of a file's end. Inside a comment, the parser would skip them.
+  if (text.contains(std::string(8, '\0'))) {
+    return fail(ErrorCode::config,
+                fmt::format("{}: has a run of NUL bytes; it is damaged, or not a configuration file", file));
   }
   return {};
 }
 
 Result<Node> parse_document(std::string_view text, std::string_view file) {
   RAGFS_RETURN_IF_ERROR(check_config_text(text, file));
+  const std::string yaml(text);
+  RAGFS_RETURN_IF_ERROR(check_yaml_syntax(yaml, file));
   try {
-    const std::string yaml(text);
-    if (const int line = second_document_line(yaml); line > 0) {
-      return fail(ErrorCode::config, fmt::format("{}:{}: a second document begins; one is expected", file, line));
+    const YAML::Node root = YAML::Load(yaml);
+    // yaml-cpp also reads UTF-16, but a document in braces is an ov.conf, which OpenViking reads only as UTF-8.
+    if (root.IsMap() && root.Style() == YAML::EmitterStyle::Flow && text.contains('\0')) {
+      return fail(ErrorCode::config, fmt::format("{}: {}", file, kNulBytesAdvice));
     }
     Converter converter{file};
-    return converter.convert(YAML::Load(yaml), 0);
-  } catch (const YAML::Exception& e) {
-    const int line = e.mark.is_null() ? 1 : e.mark.line + 1;
-    const int column = e.mark.is_null() ? 1 : e.mark.column + 1;
-    const std::string reason = e.msg.substr(0, e.msg.find(": "));  // the rest quotes the file
-    return fail(ErrorCode::config, fmt::format("{}:{}:{}: not valid YAML: {}", file, line, column, reason));
+    return converter.convert(root, 0);
+  } catch (const YAML::Exception& error) {
+    return yaml_error(file, error.mark, error.msg.substr(0, error.msg.find(": ")));
   }
 }
 

@@ -14,6 +14,7 @@ namespace ragfs {
 
 inline constexpr size_t kMaxConfigBytes = 1 << 20;
 inline constexpr int kMaxConfigDepth = 64;
+inline constexpr std::string_view kNulBytesAdvice = "the file contains NUL bytes, as UTF-16 does; save it as UTF-8";
 
 struct NodeEntry;
 
@@ -41,7 +42,7 @@ struct NodeEntry {
 // A document that starts with '{' is JSON; any other is YAML.
 bool is_json_document(std::string_view text);
 
-// Errors: config if the text is too large or contains a NUL byte.
+// Errors: config if the text is too large, or if a part of it is zeroed.
 Result<void> check_config_text(std::string_view text, std::string_view file);
 
 // Errors: config ("FILE:LINE:COLUMN: ...") for a syntax error, a duplicate key, or a document that exceeds the limits.

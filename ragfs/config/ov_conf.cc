@@ -4,15 +4,15 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <cmath>
-#include <filesystem>
-#include <map>
+#include <array>
+#include <cctype>
 #include <utility>
 
 #include "ragfs/base/secret_text.h"
-#include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/config/json_document.h"
+#include "ragfs/config/null_prefix.h"
+#include "ragfs/config/ov_values.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/snapshot_directory.h"
 #include "ragfs/config/unused_keys.h"
@@ -26,45 +26,65 @@ using KeyNames = std::vector<std::string>;
 // OpenViking's defaults.
 constexpr const char* kOvServiceName = "openviking-server";
 constexpr int64_t kOvTtlSeconds = 3600;
-
-// Resolves `path` as OpenViking does: relative to the working directory, not to the configuration file.
-std::string workspace_path(const std::string& path) {
-  std::error_code error;
-  return resolve_host_path(path, (std::filesystem::current_path(error) / "ov.conf").string());
-}
-
-std::string without_outer_spaces(std::string text) {
-  constexpr const char* kSpaces = " \t\n\v\f\r";
-  text.erase(text.find_last_not_of(kSpaces) + 1);
-  text.erase(0, text.find_first_not_of(kSpaces));
-  return text;
-}
-
-// The entries of a section are omitted, because no single field accepts one.
-Node node_of(const nlohmann::json& value, int line) {
-  Node node;
-  node.line = line;
-  if (value.is_object()) {
-    node.kind = Node::Kind::map;
-  } else if (value.is_array()) {
-    node.kind = Node::Kind::sequence;
-    for (const nlohmann::json& item : value) node.items.push_back(node_of(item, line));
-  } else if (!value.is_null()) {
-    node.kind = Node::Kind::scalar;
-    node.quoted = value.is_string();
-    node.text = value.is_string() ? value.get<std::string>() : value.dump();
-  }
-  return node;
-}
+// The keys of `cache.params` that have the same name and meaning in RAGFS.
+constexpr std::array kSharedRedisKeys = {"mode",
+                                         "endpoints",
+                                         "username",
+                                         "password_env",
+                                         "master_name",
+                                         "sentinel_username",
+                                         "sentinel_password_env",
+                                         "db",
+                                         "pool_size",
+                                         "connect_timeout_ms",
+                                         "tls_insecure_skip_verify"};
 
 // Returns the full keys of the entries of `section` that are not in `known`.
 KeyNames other_keys(const JsonDocument& conf, const std::string& section, const KeyNames& known) {
   KeyNames keys;
   if (!conf.at(section).is_object()) return keys;
   for (const auto& entry : conf.at(section).items()) {
-    if (std::ranges::count(known, entry.key()) == 0) keys.push_back(key_path_in(section, entry.key()));
+    if (std::ranges::count(known, entry.key()) == 0 && !entry.value().empty())
+      keys.push_back(key_path_in(section, entry.key()));
   }
   return keys;
+}
+
+// The keys of an `s3` section that have the same name in RAGFS.
+KeyNames shared_s3_keys() {
+  return {"bucket",
+          "region",
+          "endpoint",
+          "prefix",
+          "use_path_style",
+          "directory_marker_mode",
+          "disable_batch_delete",
+          "normalize_encoding_chars",
+          "auto_detect_content_type"};
+}
+
+// The section with the parameters of a backup.
+std::string backup_parameters_key(const JsonDocument& conf, const std::string& item) {
+  for (const char* name : {".params", ".backend_params"}) {
+    if (conf.has(item + name)) return item + name;
+  }
+  const nlohmann::json& backend = conf.at(item + ".backend");
+  return key_path_in(item, backend.is_string() ? backend.get<std::string>() : "params");
+}
+
+// Returns the address that OpenViking's own module reads from `url`. Its default port for TLS is 6380.
+std::string ov_redis_endpoint(std::string_view url) {
+  std::string text = without_outer_spaces(url);
+  const size_t scheme_end = text.find("://");
+  if (scheme_end == std::string::npos) return text;
+  for (size_t i = 0; i < scheme_end; ++i)
+    text[i] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[i])));
+  if (!text.starts_with("redis")) return text;
+  for (const char last : {'/', ':'}) {
+    if (text.ends_with(last)) text.pop_back();
+  }
+  const bool has_port = text.rfind(':') > scheme_end && !text.ends_with(']');
+  return text.starts_with("rediss://") && !has_port ? text + ":6380" : text;
 }
 
 bool uses_ov_provider(const JsonDocument& conf) {
@@ -85,80 +105,50 @@ void warn_of_unset_variables(const JsonDocument& conf, const std::string& key, c
   report.add_warning(conf.line(key), key, fmt::format("the environment variable {} is not set", name));
 }
 
-// Reads single values with OpenViking's conversions. An invalid value is reported, and then treated as absent.
-class OvValues {
- public:
-  // `config` must already have its final number of mounts and backups.
-  OvValues(const JsonDocument& conf, Config& config, ParseReport& report) : conf_(conf), report_(report) {
-    visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
-      members_[path] = {&field, field.address(const_cast<void*>(owner))};
-    });
+// OpenViking ignores unknown keys, so people also use them for comments.
+void warn_unless_known(const JsonDocument& conf, const std::string& section, const KeyNames& known,
+                       ParseReport& report) {
+  for (const std::string& key : other_keys(conf, section, known)) {
+    const std::string similar = nearest_word(key.substr(section.size() + 1), known);
+    const std::string advice = similar.empty() ? "" : fmt::format("; did you mean \"{}\"?", similar);
+    report.add_warning(conf.line(key), key, "is unknown and is ignored" + advice);
   }
+}
 
-  void error(const std::string& key, std::string_view message) { report_.add_error(conf_.line(key), key, message); }
-  void unknown_key(const std::string& key, std::string_view valid_keys) {
-    if (report_.errors.empty()) report_.is_first_key_unknown = true;
-    error(key, fmt::format("unknown key; valid keys: {}", valid_keys));
-  }
-  void reject(const std::string& key, std::string_view expected) {
-    error(key, fmt::format("{} is not allowed; {} is expected", node(key).describe(), expected));
-  }
-  // Makes later messages about the RAGFS key `path` name `key` instead.
-  void record_place(const std::string& key, const std::string& path) {
-    if (!conf_.file().empty()) report_.places[path] = {conf_.line(key), key};
-  }
+void check_s3_keys(const JsonDocument& conf, const std::string& section, bool is_backup, ParseReport& report) {
+  KeyNames known = shared_s3_keys();
+  known.insert(known.end(), {"use_ssl", "access_key", "secret_key"});
+  warn_unless_known(conf, section, known, report);
+  const std::string key = section + ".prefix";
+  if (!conf.is_explicit_null(key)) return;
+  S3Section s3;
+  mark_null_prefix(s3, /*is_null=*/true, is_backup);
+  report.add_warning(conf.line(key), key,
+                     fmt::format("null selects \"{0}/\", or the root of the bucket if the files are already there; "
+                                 "write \"{0}/\" or \"\" instead",
+                                 s3.prefix));
+}
 
-  std::string text(const std::string& key, const std::string& fallback = "") {
-    if (conf_.at(key).is_string()) return conf_.at(key).get<std::string>();
-    if (conf_.has(key)) reject(key, "a string");
-    return fallback;
+void warn_of_unknown_keys(const JsonDocument& conf, ParseReport& report) {
+  const std::string agfs = "storage.agfs.";
+  warn_unless_known(conf, agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"},
+                    report);
+  warn_unless_known(conf, agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"}, report);
+  if (conf.at(agfs + "backend") == "s3") check_s3_keys(conf, agfs + "s3", /*is_backup=*/false, report);
+  for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {
+    const std::string item = fmt::format("{}backups.items.{}", agfs, i);
+    const std::string params = backup_parameters_key(conf, item);
+    warn_unless_known(conf, item, {"name", "backend", params.substr(item.size() + 1), "encryption"}, report);
+    if (conf.at(item + ".backend") == "s3") check_s3_keys(conf, params, /*is_backup=*/true, report);
+    if (conf.at(item + ".backend") == "local") warn_unless_known(conf, params, {"workspace"}, report);
   }
-
-  // Unlike text(), never quotes the value.
-  std::string secret(const std::string& key) {
-    if (conf_.at(key).is_string() || !conf_.has(key)) return text(key);
-    error(key, "must be a string");
-    return "";
-  }
-
-  bool boolean(const std::string& key, bool fallback) {
-    const std::optional<bool> value = parse_ov_boolean(node(key).text);
-    if (!value && conf_.has(key)) reject(key, "true or false");
-    return value.value_or(fallback);
-  }
-
-  // The first of `allowed` is the default.
-  std::string choice(const std::string& key, const KeyNames& allowed) {
-    std::string value = allowed.front();
-    if (conf_.has(key)) parse_field(Field().one_of(allowed), node(key), key, &value, report_);
-    return value;
-  }
-
-  // Stores the value of `key`, if it has one, in the field with the RAGFS key `path`.
-  void copy(const std::string& key, const std::string& path) {
-    if (!conf_.has(key)) return;
-    const auto [field, member] = members_.at(path);
-    record_place(key, path);
-    Node value = node(key);
-    if (field->kind == FieldKind::boolean) value.text = boolean(key, false) ? "true" : "false";
-    value.quoted = false;  // a number may be a string, such as "${PORT}"
-    // OpenViking has no upper limits, so a larger size or time is no error. A database number must not change.
-    const double number = conf_.at(key).is_number() ? conf_.at(key).get<double>() : 0;
-    if (number > field->max && std::isfinite(number) && field->name != "db") {
-      const std::string limit = fmt::format("{:.0f}", field->max);
-      report_.add_warning(value.line, key, fmt::format("is reduced from {} to the limit of {}", value.text, limit));
-      value.text = limit;
-    }
-    parse_field(*field, value, key, member, report_);
-  }
-
- private:
-  Node node(const std::string& key) const { return node_of(conf_.at(key), conf_.line(key)); }
-
-  const JsonDocument& conf_;
-  ParseReport& report_;
-  std::map<std::string, std::pair<const Field*, void*>> members_;  // by RAGFS key
-};
+  warn_unless_known(conf, "cache", {"provider", "params"}, report);
+  if (conf.at("cache.provider") == "redis") warn_unless_known(conf, "cache.params", ov_redis_keys(), report);
+  // A misspelled `enabled` or `key_file` would store plaintext, or use another key.
+  warn_unless_known(conf, "encryption",
+                    {"enabled", "provider", "local", "vault", "volcengine_kms", "api_key_hashing", "params"}, report);
+  warn_unless_known(conf, "encryption.local", {"key_file"}, report);
+}
 
 // Each read_*() method translates one section of ov.conf.
 class Translator {
@@ -171,7 +161,7 @@ class Translator {
       if (conf_.has(key) && !conf_.at(key).is_object()) return values_.error(key, "must be a section");
     }
     read_cachefs();
-    read_pathlock();
+    read_pathlock(scope);
     read_provider();
     read_encryption();
     if (scope == OvScope::module) return;
@@ -207,14 +197,22 @@ class Translator {
     }
   }
 
-  void read_pathlock() {
+  void read_pathlock(OvScope scope) {
     const std::string section = "storage.agfs.pathlock.";
     PathLockConfig& pathlock = out_.config.pathlock;
     pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache"});
     pathlock.refuses_second_writer = pathlock.provider == "memory";
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
-    values_.copy(section + "lock_timeout_secs", section + "lock_timeout_secs");
+    const std::string timeout = section + "lock_timeout_secs";
+    const nlohmann::json& seconds = conf_.at(timeout);
+    const bool is_usable =
+        parse_real(seconds.is_string() ? seconds.get<std::string>() : seconds.dump()).value_or(-1) >= 0;
+    if (is_usable || scope == OvScope::module) {
+      values_.copy(timeout, timeout);
+    } else if (conf_.has(timeout)) {  // OpenViking starts, because it ignores the key
+      values_.warn(timeout, "is ignored, because it must be a number of at least 0");
+    }
     values_.record_place(section + "provider", section + "provider");
     if (pathlock.provider != "cache") return;
     pathlock.service_name = cache_.name_space;
@@ -224,8 +222,8 @@ class Translator {
   }
 
   void read_provider() {
-    if (conf_.at("cache.provider") == "redis") read_redis();
     if (!uses_ov_provider(conf_)) return;
+    if (conf_.at("cache.provider") == "redis") read_redis();
     if (!conf_.has("cache.provider")) {
       return values_.error(conf_.has("cache") ? "cache.provider" : "cache",
                            "is missing; the backend \"cache\" needs a cache.provider, such as redis");
@@ -238,31 +236,19 @@ class Translator {
   }
 
   void read_redis() {
-    KeyNames names = {"mode",
-                      "endpoints",
-                      "username",
-                      "password_env",
-                      "master_name",
-                      "sentinel_username",
-                      "sentinel_password_env",
-                      "db",
-                      "pool_size",
-                      "connect_timeout_ms",
-                      "tls_insecure_skip_verify"};
-    if (uses_ov_provider(conf_)) {
-      values_.record_place("cache.params", "storage.agfs.cache.redis");
-      for (const std::string& name : names) values_.copy("cache.params." + name, "storage.agfs.cache.redis." + name);
-      cache_.redis.given_password = values_.secret("cache.params.password");
-      cache_.redis.given_sentinel_password = values_.secret("cache.params.sentinel_password");
-      cache_.default_ttl_seconds = kOvTtlSeconds;
-      values_.copy("cache.params.default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
-      values_.copy("cache.params.command_timeout_ms", "storage.agfs.cache.operation_timeout_ms");
+    RedisSection& redis = cache_.redis;
+    values_.record_place("cache.params", "storage.agfs.cache.redis");
+    for (const char* name : kSharedRedisKeys)
+      values_.copy(key_path_in("cache.params", name), key_path_in("storage.agfs.cache.redis", name));
+    for (std::string& endpoint : redis.endpoints) endpoint = ov_redis_endpoint(endpoint);
+    for (std::string* variable : {&redis.password_env, &redis.sentinel_password_env}) {
+      if (without_outer_spaces(*variable).empty()) variable->clear();
     }
-    // OpenViking passes no other key to the module, even if RAGFS has one with that name.
-    names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
-    for (const std::string& key : other_keys(conf_, "cache.params", names)) {
-      values_.unknown_key(key, fmt::to_string(fmt::join(names, ", ")));
-    }
+    redis.given_password = values_.secret("cache.params.password");
+    redis.given_sentinel_password = values_.secret("cache.params.sentinel_password");
+    cache_.default_ttl_seconds = kOvTtlSeconds;
+    values_.copy("cache.params.default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
+    values_.copy("cache.params.command_timeout_ms", "storage.agfs.cache.operation_timeout_ms");
   }
 
   void read_dynamic() {
@@ -285,9 +271,9 @@ class Translator {
       return;
     }
     const std::string key = "encryption.local.key_file";
-    encryption.root_key_file = workspace_path(values_.text(key, "~/.openviking/master.key"));
+    encryption.root_key_file = ov_user_path(values_.text(key, "~/.openviking/master.key"));
     values_.record_place(key, "storage.agfs.encryption.root_key_file");
-    if (encryption.root_key_file.empty()) values_.reject(key, "a file");  // no key would mean plaintext
+    if (conf_.at(key) == "") values_.reject(key, "a file");
   }
 
   // OpenViking mounts its storage at "/local". With the local backend, the files are in `<workspace>/viking`.
@@ -309,20 +295,29 @@ class Translator {
     values_.record_place("storage.agfs.backend", "storage.agfs.mounts[0].type");
     mount.type = backend == "memory" ? "memfs" : backend + "fs";
     if (backend == "s3") {
-      read_s3("storage.agfs.s3", "storage.agfs.mounts[0].s3", mount.s3);
+      read_s3("storage.agfs.s3", "storage.agfs.mounts[0].s3", mount.s3, /*is_backup=*/false);
       bypass_snapshots(mount);
     }
     if (backend != "local") return;
-    mount.local_dir = workspace_path(values_.text("storage.workspace", "./data")) + "/viking";
+    mount.local_dir = workspace() + "/viking";
     values_.record_place("storage.workspace", "storage.agfs.mounts[0].local_dir");
   }
+
+  std::string workspace() { return ov_user_path(values_.text("storage.workspace", "./data")); }
 
   void bypass_snapshots(MountConfig& mount) {
     if (!values_.boolean("git.enabled", true) || values_.text("git.backend") == "local") return;
     std::string bucket = values_.text("git.s3.bucket");
     if (bucket.empty()) bucket = mount.s3.bucket;
-    const auto snapshots = snapshot_directory(mount, bucket, values_.text("git.s3.prefix", ".ovgit"));
-    if (snapshots) mount.bypass_prefixes.push_back(*snapshots);
+    MountConfig place = mount;
+    const auto bypass = [&] {
+      const auto snapshots = snapshot_directory(place, bucket, values_.text("git.s3.prefix", ".ovgit"));
+      if (snapshots) mount.bypass_prefixes.push_back(*snapshots);
+    };
+    bypass();
+    if (!mount.s3.prefix_is_null) return;
+    place.s3.prefix.clear();  // the tree may turn out to be at the root of the bucket
+    bypass();
   }
 
   void read_backups(MountConfig& mount) {
@@ -349,55 +344,67 @@ class Translator {
         values_.choice(item + ".backend", {"local", "memory", "s3", "localfs", "memfs", "s3fs", "sqlfs"});
     backup.type = backend == "memory" ? "memfs" : backend;
     if (!backup.type.ends_with("fs")) backup.type += "fs";
-    std::string params = item + ".params";
-    if (!conf_.has(params)) params = item + ".backend_params";
-    if (!conf_.has(params)) params = key_path_in(item, backend);
-    if (backend == "s3") read_s3(params, path + ".s3", backup.s3);
+    const std::string params = backup_parameters_key(conf_, item);
+    if (backend == "s3") read_s3(params, path + ".s3", backup.s3, /*is_backup=*/true);
     if (backend == "local") {
-      const std::string fallback = values_.text("storage.workspace", "./data") + "/_backups/" + backup.name;
-      backup.local_dir = workspace_path(values_.text(params + ".workspace", fallback));
+      backup.local_dir = ov_user_path(values_.text(params + ".workspace", workspace() + "/_backups/" + backup.name));
     }
     // With the name of a plugin, the parameters are those of the module's mount().
-    if (backend == "localfs") backup.local_dir = workspace_path(values_.text(params + ".local_dir"));
-    if (backend == "s3fs") {
-      for (const Field& field : s3_fields().fields) {
-        values_.copy(key_path_in(params, field.name), path + ".s3." + field.name);
-      }
-      backup.s3.given_secret_access_key = values_.secret(params + ".secret_access_key");
-      if (!backup.s3.access_key_id.empty()) backup.s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";  // see read_s3()
-    }
-    if (backend == "sqlfs") {
-      for (const Field& field : sql_fields().fields) {
-        values_.copy(key_path_in(params, field.name), path + ".sql." + field.name);
-      }
-      backup.sql.db_path = workspace_path(values_.text(params + ".db_path"));
-      backup.sql.given_password = values_.secret(params + ".password");
-    }
+    if (backend == "localfs") backup.local_dir = plugin_path(params + ".local_dir");
+    if (backend == "s3fs") read_s3fs(params, path + ".s3", backup.s3);
+    if (backend == "sqlfs") read_sqlfs(params, path + ".sql", backup.sql);
   }
 
-  // `section` is the key in ov.conf, and `path` the RAGFS key of `s3`.
-  void read_s3(const std::string& section, const std::string& path, S3Section& s3) {
+  std::string plugin_path(const std::string& key) {
+    const std::string path = values_.text(key);
+    return path.empty() || path == ":memory:" ? path : ov_absolute_path(path);
+  }
+
+  // In the next three methods, `section` is the key in ov.conf, and `path` the RAGFS key of the last argument.
+  void read_sqlfs(const std::string& section, const std::string& path, SqlSection& sql) {
     values_.record_place(section, path);
-    KeyNames names = {"bucket",
-                      "region",
-                      "endpoint",
-                      "prefix",
-                      "use_path_style",
-                      "directory_marker_mode",
-                      "disable_batch_delete",
-                      "normalize_encoding_chars",
-                      "auto_detect_content_type"};
-    for (const std::string& name : names) values_.copy(key_path_in(section, name), key_path_in(path, name));
-    s3.disable_ssl = !values_.boolean(section + ".use_ssl", true);
-    values_.record_place(section + ".use_ssl", path + ".disable_ssl");
+    for (const Field& field : sql_fields().fields) {
+      if (field.name != "backend")
+        values_.copy_parameter(key_path_in(section, field.name), key_path_in(path, field.name));
+    }
+    sql.backend = values_.choice(section + ".backend", {"sqlite", "sqlite3", "postgresql", "mysql", "mariadb", "tidb"});
+    if (sql.backend == "sqlite3") sql.backend = "sqlite";
+    if (sql.backend == "mysql" || sql.backend == "tidb") sql.backend = "mariadb";
+    sql.db_path = plugin_path(section + ".db_path");
+    sql.given_password = values_.secret(section + ".password");
+  }
+
+  void read_s3fs(const std::string& section, const std::string& path, S3Section& s3) {
+    for (const Field& field : s3_fields().fields) {
+      values_.copy_parameter(key_path_in(section, field.name), key_path_in(path, field.name));
+    }
+    mark_null_prefix(s3, /*is_null=*/false, /*is_backup=*/true);  // OpenViking omits each parameter that is null
+    if (const nlohmann::json& use_ssl = conf_.at(section + ".use_ssl"); use_ssl.is_boolean())
+      s3.disable_ssl = use_ssl == false;
+    s3.given_secret_access_key = values_.secret(section + ".secret_access_key");
+    s3.given_session_token = values_.secret(section + ".session_token");
+    if (!s3.access_key_id.empty()) s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";  // see read_s3()
+  }
+
+  void read_s3(const std::string& section, const std::string& path, S3Section& s3, bool is_backup) {
+    values_.record_place(section, path);
+    const auto copy = is_backup ? &OvValues::copy_parameter : &OvValues::copy;
+    for (const std::string& name : shared_s3_keys())
+      (values_.*copy)(key_path_in(section, name), key_path_in(path, name));
+    mark_null_prefix(s3, conf_.is_explicit_null(section + ".prefix"), is_backup);
+    const std::string use_ssl = section + ".use_ssl";
+    if (is_backup) {  // OpenViking only asks whether Python considers the value false, which "false" is not
+      const nlohmann::json& value = conf_.at(use_ssl);
+      s3.disable_ssl = conf_.is_explicit_null(use_ssl) || value == false || value == 0 || value == "";
+      if (value.is_string() && !s3.disable_ssl) values_.warn(use_ssl, "counts as true, because it is a string");
+    } else {
+      s3.disable_ssl = !values_.boolean(use_ssl, true);
+    }
+    values_.record_place(use_ssl, path + ".disable_ssl");
     s3.access_key_id = values_.text(section + ".access_key");
     s3.given_secret_access_key = values_.secret(section + ".secret_key");
     // Validation requires a source for the secret. The variable is read only if ov.conf has no secret_key.
     if (!s3.access_key_id.empty()) s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";
-    names.insert(names.end(), {"use_ssl", "access_key", "secret_key"});
-    for (const std::string& key : other_keys(conf_, section, names)) {
-      values_.unknown_key(key, fmt::to_string(fmt::join(names, ", ")));
-    }
   }
 
   void read_log() {
@@ -450,8 +457,7 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   config.source = report.file = conf.file();
   Translator(conf, settings, report).run(scope);
   if (!report.errors.empty()) {
-    return std::unexpected(OvConfError{report.first_error_key, fmt::format("{}", fmt::join(report.errors, "\n")),
-                                       report.is_first_key_unknown});
+    return std::unexpected(OvConfError{report.first_error_key, fmt::format("{}", fmt::join(report.errors, "\n"))});
   }
   config.places = std::move(report.places);
   config.warnings = std::move(report.warnings);
@@ -464,26 +470,23 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   return settings;
 }
 
+std::vector<std::string> ov_redis_keys() {
+  KeyNames names(kSharedRedisKeys.begin(), kSharedRedisKeys.end());
+  names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
+  return names;
+}
+
 std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   ParseReport report;
   report.file = conf.file();
   const auto warn_if = [&](bool condition, const std::string& key, std::string_view message) {
     if (condition && !conf.at(key).empty()) report.add_warning(conf.line(key), key, message);
   };
-  const auto warn_unless_known = [&](const std::string& section, const KeyNames& known) {
-    for (const std::string& key : other_keys(conf, section, known)) warn_if(true, key, "is unknown and is ignored");
-  };
   const std::string agfs = "storage.agfs.";
-  warn_unless_known(agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"});
-  warn_unless_known(agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"});
+  warn_of_unknown_keys(conf, report);
   for (const std::string& key : other_keys(conf, agfs + "backups", {"items", "trash_days", "compare_ms"})) {
     warn_if(true, key, "has no effect, because RAGFS keeps no log for its backups");
   }
-  for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {
-    warn_unless_known(fmt::format("{}backups.items.{}", agfs, i),
-                      {"name", "backend", "params", "backend_params", "local", "s3", "encryption"});
-  }
-  warn_unless_known("cache", {"provider", "params"});
   for (const std::string name : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
                                  "use_ssl", "lib_path", "redirects"}) {
     const bool is_default = name == "timeout" && conf.at(agfs + name) == 10;
@@ -505,18 +508,6 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
     warn_of_unset_variables(conf, section, conf.at(section), report);
   }
   return std::move(report.warnings);
-}
-
-std::optional<bool> parse_ov_boolean(std::string_view text) {
-  std::string word(text);
-  for (char& c : word) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  for (const char* yes : {"true", "1", "1.0", "yes", "on", "t", "y"}) {
-    if (word == yes) return true;
-  }
-  for (const char* no : {"false", "0", "0.0", "no", "off", "f", "n"}) {
-    if (word == no) return false;
-  }
-  return std::nullopt;
 }
 
 }  // namespace ragfs

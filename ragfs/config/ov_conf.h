@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "ragfs/config.h"
+#include "ragfs/config/scalars.h"
 
 namespace ragfs {
 
@@ -34,9 +35,8 @@ struct OvSettings {
 };
 
 struct OvConfError {
-  std::string key;              // the first invalid key; empty if the keys are valid but Config::validate() has failed
-  std::string message;          // one line per problem
-  bool is_unknown_key = false;  // otherwise, the value of `key` is invalid
+  std::string key;      // the first invalid key; empty if the keys are valid but Config::validate() has failed
+  std::string message;  // one line per problem
 };
 
 std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& conf, OvScope scope);
@@ -44,8 +44,7 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
 // Returns warnings about storage settings that OpenViking accepts, but that have no effect or are unsafe.
 std::vector<std::string> ov_conf_warnings(const JsonDocument& conf);
 
-// Converts the text of a JSON boolean, number or string to a boolean as OpenViking (pydantic) does: 1, "yes" and "on"
-// are also true. Returns nothing if OpenViking rejects the value.
-std::optional<bool> parse_ov_boolean(std::string_view text);
+// Returns the keys of `cache.params` that OpenViking passes to the module for the provider redis.
+std::vector<std::string> ov_redis_keys();
 
 }  // namespace ragfs

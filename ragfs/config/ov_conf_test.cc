@@ -245,9 +245,6 @@ TEST(OvConf, ErrorsUseOvConfKeyNames) {
             "expected; did you mean \"redis\"?");
   EXPECT_EQ(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + cache_on + "}"),
             "ov.conf:2: cache.params.pool_size: 0 is not allowed; an integer from 1 to 1024 is expected");
-  EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + cache_on + "}")
-                .find("cache.params.pool: unknown key"),
-            std::string::npos);
   EXPECT_NE(ov_conf_error("{" + cache_on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
   EXPECT_NE(ov_conf_error("{\"cache\": {}, " + cache_on + "}").find("cache.provider: is missing"), std::string::npos);
   EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + cache_on + "}").find("library: is missing"),

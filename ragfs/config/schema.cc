@@ -32,7 +32,7 @@ Json type_schema(const Field& field) {
     case FieldKind::bytes: {
       Json integer_schema = {{"type", "integer"}};
       add_range(integer_schema, field);
-      out["anyOf"] = {integer_schema, {{"type", "string"}, {"pattern", "^[0-9]+( ?[KMGT]iB)?$"}}};
+      out["anyOf"] = {integer_schema, {{"type", "string"}, {"pattern", "^[0-9.]+ ?([KMGTPkmgtp][Ii]?)?[Bb]?$"}}};
       break;
     }
     case FieldKind::number:

@@ -4,10 +4,14 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cmath>
 #include <cstdlib>
 #include <filesystem>
+#include <span>
+
+#include "ragfs/base/secret_text.h"
+#include "ragfs/config/scalars.h"
+#include "ragfs/config/variables.h"
 
 namespace ragfs {
 namespace {
@@ -46,30 +50,6 @@ std::string range_text(const Field& field) {
 // Returns false for NaN and infinity too.
 bool is_in_range(const Field& field, double value) { return value >= field.min && value <= field.max; }
 
-template <typename T>
-bool parse_number(std::string_view text, T& value) {
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return error == std::errc() && end == text.data() + text.size() && !text.empty();
-}
-
-// Parses a size such as "1048576", "64MiB" or "64 MiB".
-bool parse_bytes(std::string_view text, uint64_t& value) {
-  size_t digits = 0;
-  while (digits < text.size() && text[digits] >= '0' && text[digits] <= '9') ++digits;
-  if (!parse_number(text.substr(0, digits), value)) return false;
-  std::string_view unit = text.substr(digits);
-  if (unit.starts_with(' ')) unit.remove_prefix(1);
-  int shift = 0;
-  if (unit == "KiB") shift = 10;
-  if (unit == "MiB") shift = 20;
-  if (unit == "GiB") shift = 30;
-  if (unit == "TiB") shift = 40;
-  if (shift == 0 && !unit.empty()) return false;
-  if (value > (UINT64_MAX >> shift)) return false;
-  value <<= shift;
-  return true;
-}
-
 // Omits a scalar's text, which may be a password, or all of a file with secrets that was given by mistake.
 std::string describe_kind(const Node& node) { return node.kind == Node::Kind::scalar ? "a string" : node.describe(); }
 
@@ -86,11 +66,11 @@ class ValueParser {
     switch (field.kind) {
       case FieldKind::boolean: return read_boolean(field, node, *static_cast<bool*>(target));
       case FieldKind::optional_boolean: return read_boolean(field, node, *static_cast<std::optional<bool>*>(target));
-      case FieldKind::integer: return read_number<int64_t>(field, node, *static_cast<int64_t*>(target));
+      case FieldKind::integer: return read_number(field, node, parse_whole, *static_cast<int64_t*>(target));
       case FieldKind::optional_integer:
-        return read_number<int64_t>(field, node, *static_cast<std::optional<int64_t>*>(target));
-      case FieldKind::bytes: return read_bytes(field, node, *static_cast<uint64_t*>(target));
-      case FieldKind::number: return read_number<double>(field, node, *static_cast<double*>(target));
+        return read_number(field, node, parse_whole, *static_cast<std::optional<int64_t>*>(target));
+      case FieldKind::bytes: return read_number(field, node, parse_byte_size, *static_cast<uint64_t*>(target));
+      case FieldKind::number: return read_number(field, node, parse_real, *static_cast<double*>(target));
       case FieldKind::text:
       case FieldKind::choice: return read_text(field, node, *static_cast<std::string*>(target));
       case FieldKind::text_list: return read_list(field, node, *static_cast<std::vector<std::string>*>(target));
@@ -107,26 +87,17 @@ class ValueParser {
 
   template <typename Target>
   void read_boolean(const Field& field, const Node& node, Target& target) {
-    if (node.kind == Node::Kind::scalar && !node.quoted && (node.text == "true" || node.text == "false")) {
-      target = node.text == "true";
-      return;
-    }
-    reject(field, node);
+    const std::optional<bool> value = parse_ov_boolean(node.text);
+    if (!value) return reject(field, node);
+    target = *value;
   }
 
-  template <typename Number, typename Target>
-  void read_number(const Field& field, const Node& node, Target& target) {
-    Number parsed = 0;
-    if (node.kind != Node::Kind::scalar || node.quoted || !parse_number(node.text, parsed)) return reject(field, node);
-    if (!is_in_range(field, static_cast<double>(parsed))) return reject(field, node);
-    target = parsed;
-  }
-
-  void read_bytes(const Field& field, const Node& node, uint64_t& target) {
-    uint64_t parsed = 0;
-    if (node.kind != Node::Kind::scalar || !parse_bytes(node.text, parsed)) return reject(field, node);
-    if (!is_in_range(field, static_cast<double>(parsed))) return reject(field, node);
-    target = parsed;
+  // The key determines the type, so a number may have quotes, as templates write it.
+  template <typename Parse, typename Target>
+  void read_number(const Field& field, const Node& node, Parse parse_text, Target& target) {
+    const auto value = parse_text(node.text);
+    if (!value || !is_in_range(field, static_cast<double>(*value))) return reject(field, node);
+    target = *value;
   }
 
   void read_text(const Field& field, const Node& node, std::string& target) {
@@ -140,7 +111,8 @@ class ValueParser {
     }
     if (field.tree_paths && !node.text.starts_with('/')) return reject(field, node);
     const bool is_command_name = field.command && node.text.find('/') == std::string::npos;
-    target = field.host_path && !is_command_name ? resolve_host_path(node.text, report_.file) : node.text;
+    const bool is_memory = field.database && node.text == ":memory:";
+    target = field.host_path && !is_command_name && !is_memory ? resolve_host_path(node.text, report_.file) : node.text;
   }
 
   void read_list(const Field& field, const Node& node, std::vector<std::string>& target) {
@@ -162,6 +134,34 @@ class ValueParser {
   ParseReport& report_;
   std::string path_;
 };
+
+// Returns the problem of a YAML scalar that looks like an environment variable, or else "".
+std::string variable_problem(const Field& field, const std::string& text) {
+  const std::string_view variable = first_variable(text);
+  if (variable.empty()) return "";
+  const bool has_braces = variable.starts_with("${");
+  const bool names_variable = field.name.ends_with("_env");
+  const bool may_be_secret = !has_braces && (names_variable || text.find_first_of(":@=") != std::string::npos);
+  std::string_view name = variable.substr(has_braces ? 2 : 1);
+  if (may_be_secret) name = shown_variable(name);
+  const std::string written = has_braces ? fmt::format("${{{}}}", name) : fmt::format("${}", name);
+  if (names_variable) return fmt::format("{} is not allowed; write only the name of the variable, {}", written, name);
+  return fmt::format(
+      "the variable {} is not expanded, because only ov.conf has variables; write its value, or write ${} for the "
+      "literal text {}",
+      name, written, written);
+}
+
+// Like parse_field(), with the rules for the text of a YAML value, which may be a list.
+void parse_yaml_field(const Field& field, Node value, const std::string& key, void* member, ParseReport& report) {
+  for (Node& scalar : value.items.empty() ? std::span(&value, 1) : std::span(value.items)) {
+    if (scalar.text.contains('\0')) return report.add_error(scalar.line, key, "contains a NUL byte");
+    const std::string problem = variable_problem(field, scalar.text);
+    if (!problem.empty()) return report.add_error(scalar.line, key, problem);
+    scalar.text = unescape_variables(scalar.text);
+  }
+  parse_field(field, value, key, member, report);
+}
 
 const Field* find_field(const Section& section, std::string_view name) {
   for (const Field& field : section.fields) {
@@ -292,7 +292,7 @@ void parse_section(const Section& section, const Node& node, const std::string& 
     } else if (field->kind == FieldKind::section_list) {
       parse_list_of_sections(*field, entry.value, key_path, target, report);
     } else {
-      parse_field(*field, entry.value, key_path, field->address(target), report);
+      parse_yaml_field(*field, entry.value, key_path, field->address(target), report);
     }
   }
   for (const Field& field : section.fields) {

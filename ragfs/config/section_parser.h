@@ -20,7 +20,6 @@ struct ParseReport {
   std::string file;                 // for messages and for relative host paths; may be empty
   std::vector<std::string> errors;  // at most kMaxReportedProblems
   std::string first_error_key;
-  bool is_first_key_unknown = false;  // set only for ov.conf
   std::vector<std::string> warnings;
   std::map<std::string, FieldPlace> places;  // the location of every key in the file
 

@@ -19,8 +19,9 @@ const Section& sql_fields() {
               .help("Database type. Use mariadb for MySQL and TiDB too.")
               .one_of({"sqlite", "postgresql", "mariadb"}),
           field("db_path", &SqlSection::db_path)
-              .help("sqlite: database file, created if missing; empty: an in-memory database, lost at exit.")
-              .is_host_path(),
+              .help(
+                  "sqlite, required: the database file, created if missing, or `\":memory:\"`, which is lost at exit.")
+              .is_database_path(),
           field("host", &SqlSection::host)
               .help("Host name or address of the server. For a Unix socket, its directory (PostgreSQL) or its file "
                     "(MariaDB).")
@@ -63,8 +64,9 @@ const Section& queue_fields() {
               .help("Store messages in the server of `storage.agfs.cache.redis`, in the format of upstream RAGFS. All "
                     "processes with the same `namespace` share them."),
           field("db_path", &QueueSection::db_path)
-              .help("SQLite file, created if missing; empty: in memory, lost at exit.")
-              .is_host_path(),
+              .help("Required without `in_redis`: an SQLite file, created if missing, or `\":memory:\"`, which is lost "
+                    "at exit.")
+              .is_database_path(),
           field("recover_stale_sec", &QueueSection::recover_stale_sec)
               .help("Redeliver the unacknowledged messages of a process that has ended once they were dequeued this "
                     "long ago; 0: at once.")

@@ -220,11 +220,11 @@ class UnusedKeyRules {
               {"sql.port", "sql.password_env", "sql.password_file", "sql.tls", "sql.ca_file", "sql.connect_timeout_ms",
                "sql.stall_timeout_ms"},
               "with backend sqlite; set backend");
-    unused_if(sqlite && mount.sql.db_path.empty(), {"sql.pool_size"}, "on a database in memory; set db_path");
+    unused_if(mount.sql.db_path == ":memory:", {"sql.pool_size"}, "on a database in memory; set db_path");
     unused_if(mount.sql.tls != "verify", {"sql.ca_file"}, "unless certificates are verified; set `tls: verify`");
     unused_if(mount.queue.in_redis, {"queue.db_path", "queue.recover_stale_sec", "queue.busy_timeout_ms"},
               "with `in_redis: true`; change that");
-    unused_if(mount.queue.db_path.empty(), {"queue.recover_stale_sec", "queue.busy_timeout_ms"},
+    unused_if(mount.queue.db_path == ":memory:", {"queue.recover_stale_sec", "queue.busy_timeout_ms"},
               "on queues in memory; set db_path");
   }
 

@@ -119,7 +119,8 @@ Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount
   return ragfs::open_backend(mount, config_.cache, redis_);
 }
 
-Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
+Result<OpenedMount> Instance::open_mount(MountConfig mount) const {
+  RAGFS_RETURN_IF_ERROR(resolve_null_prefix(mount));
   RAGFS_RETURN_IF_ERROR(check_cache_not_served(config_.cache, mount));
   RAGFS_ASSIGN_OR_RETURN(auto backend, open_backend(mount));
   if (!mount.durability.empty()) {

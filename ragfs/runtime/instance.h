@@ -139,7 +139,7 @@ class Instance {
   Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
            std::shared_ptr<Log> log);
   void build_top(std::shared_ptr<ForeignLocks> foreign_locks);
-  Result<OpenedMount> open_mount(const MountConfig& mount) const;
+  Result<OpenedMount> open_mount(MountConfig mount) const;
   Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   // The steps after open_mount(). Errors and warnings start with `subject`.
   Result<void> attach(OpenedMount& mount, const std::string& subject);

@@ -101,7 +101,8 @@ TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp_INTEGRATION) {
   };
   dir_.write("ragfs.yaml",
              fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /local, type: localfs, local_dir: tree}}\n"
-                         "      - {{path: /memory, type: memfs}}\n      - {{path: /queue, type: queuefs}}\n"
+                         "      - {{path: /memory, type: memfs}}\n      - {{path: /queue, type: queuefs, queue: "
+                         "{{db_path: ':memory:'}}}}\n"
                          "      - {{path: /sqlite, type: sqlfs, sql: {{db_path: tree.db}}}}\n"
                          "      - {{path: /s3, type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, "
                          "access_key_id: {}, secret_access_key_file: secret}}}}\n",

@@ -258,7 +258,7 @@ def open_hostile_files(browser, server, listener):
 
 def test_files_view():
     with (
-        Server(mounts=[{"path": "/queue", "type": "queuefs"}]) as server,
+        Server(mounts=[{"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}}]) as server,
         chromium() as browser,
         socket.create_server(("127.0.0.1", 0)) as listener,
     ):

@@ -25,7 +25,7 @@ class ForeignSite(http.server.BaseHTTPRequestHandler):
 def test_safety_of_a_queue_against_prefetches_and_redirects():
     queue = "/api/v1/files?path=/queue/jobs"
     with (
-        Server(mounts=[{"path": "/queue", "type": "queuefs"}]) as server,
+        Server(mounts=[{"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}}]) as server,
         chromium() as browser,
         http.server.ThreadingHTTPServer(("127.0.0.1", 0), ForeignSite) as site,
     ):

@@ -390,7 +390,8 @@ def test_directory_without_a_marker_outlives_its_last_file(s3_root, mount):
 
 
 def test_several_backends_without_their_queues(tmp_path, local_root, mount):
-    mounts = [{"path": f"/{name}", "type": f"{name}fs"} for name in ("kv", "mem", "queue")]
+    mounts = [{"path": f"/{name}", "type": f"{name}fs"} for name in ("kv", "mem")]
+    mounts.append({"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}})
     mounts.append(local_mount(local_root, "/sealed"))
     write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts, encryption={"root_key_env": "ROOT_KEY"}))
     m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})

@@ -97,7 +97,7 @@ def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
     mounts = [
         {"path": "/m/s3", "type": "s3fs", "s3": s3},
-        {"path": "/m/queue", "type": "queuefs"},
+        {"path": "/m/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}},
         local_mount("source", "/m/local"),
     ]
     config = tmp_path / "ragfs.yaml"

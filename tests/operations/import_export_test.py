@@ -78,7 +78,7 @@ def test_export_rejects_a_missing_sqlite_file_of_the_configuration(tmp_path):
         tmp_path / "ragfs.yaml",
         agfs_config(
             mounts=[
-                {"path": "/memory", "type": "sqlfs"},
+                {"path": "/memory", "type": "sqlfs", "sql": {"db_path": ":memory:"}},
                 {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}},
             ]
         ),
@@ -189,7 +189,7 @@ def test_export_keeps_modes_and_times_and_dequeues_nothing(tmp_path):
     (tree / "private").chmod(0o700)
     (tree / "private/script").chmod(0o4700)
     os.utime(tree / "private/script", ns=(0, 1_000_000_123))
-    mounts = [local_mount(tree, "/local"), {"path": "/queue", "type": "queuefs"}]
+    mounts = [local_mount(tree, "/local"), {"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}}]
     write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))
     script = "mkdir /queue/jobs\nwrite /queue/jobs/enqueue job\nexport / target\ncat /queue/jobs/size"
     result = ragfs("shell", stdin=script, cwd=tmp_path)

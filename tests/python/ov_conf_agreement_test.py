@@ -37,15 +37,14 @@ VALID = [
     agfs(cachefs={"namespace": "n"}, timeout=30),
     provider("redis", db="${NUMBER}", pool_size=5000, master_name="m"),
     provider("embedded", dram_bytes=1),
+    provider("redis", key_prefix="p"),
 ]
 INVALID = [
     "{/* comment */}",
     agfs(pathlock={"lock_expire_secs": 0.5}),
-    agfs(pathlock={"lock_timeout_secs": -1}),
     agfs(pathlock=5),
     agfs(cachefs={"backend": "cache"}),
     agfs(cachefs={"max_file_size_bytes": 0}),
-    provider("redis", key_prefix="p"),
     provider("redis", db=5000),
     provider("redis", mode="sentinel"),
     '{"encryption": {"enabled": true, "local": {"key_file": ""}}}',
@@ -73,4 +72,4 @@ def test_config_check_and_the_module_agree(tmp_path):
         assert (check.returncode == 0) == (accepted == "True") == (text in VALID), (text, check.stderr)
         if text in VALID:
             assert check.stderr.count(f"{file}:1:") == module.stderr.count(f"{file}:1:"), (check.stderr, module.stderr)
-    assert module.stderr.count(".conf:1:") == 7, module.stderr
+    assert module.stderr.count(".conf:1:") == 8, module.stderr

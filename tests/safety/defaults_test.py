@@ -10,7 +10,7 @@ from harness.config import agfs_config, local_mount, write_config
 from harness.server import Server
 from harness.support import wait_until
 
-QUEUE = [{"path": "/queue", "type": "queuefs"}]
+QUEUE = [{"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}}]
 TOKENS = "operator-token-0123456789 scopes=read,write,admin\ntenant-token-0123456789 root=/local/acme"
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
 TENANT = {"Authorization": "Bearer tenant-token-0123456789"}

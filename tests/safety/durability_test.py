@@ -273,8 +273,8 @@ def test_memory_mounts_reject_a_guarantee(tmp_path):
     config = tmp_path / "ragfs.yaml"
     for mount, flag in (
         ({"type": "memfs", "durability": "sync"}, []),
-        ({"type": "sqlfs", "durability": "atomic"}, []),
-        ({"type": "queuefs", "durability": "sync"}, []),
+        ({"type": "sqlfs", "durability": "atomic", "sql": {"db_path": ":memory:"}}, []),
+        ({"type": "queuefs", "durability": "sync", "queue": {"db_path": ":memory:"}}, []),
         ({"type": "kvfs"}, ["--durability", "sync"]),
     ):
         write_config(config, agfs_config(mounts=[{"path": "/", **mount}]))

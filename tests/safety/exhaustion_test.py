@@ -51,7 +51,7 @@ def test_moves_cannot_build_a_tree_of_any_depth(kind):
 
 @pytest.mark.parametrize(
     "mount, agfs",
-    [({"type": "memfs"}, ENCRYPTED), ({"type": "sqlfs", "sql": {"max_file_bytes": "1GiB"}}, {})],
+    [({"type": "memfs"}, ENCRYPTED), ({"type": "sqlfs", "sql": {"db_path": ":memory:", "max_file_bytes": "1GiB"}}, {})],
     ids=["encrypted", "sqlfs"],
 )
 def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mount, agfs):
@@ -104,7 +104,7 @@ def test_stalled_downloads_do_not_keep_a_file_each(agfs):
 
 @pytest.mark.parametrize("store", ["memory", "sqlite", "redis"])
 def test_listing_a_queue_is_bounded(request, store):
-    queue = {"memory": {}, "sqlite": {"db_path": "queue.db"}, "redis": {"in_redis": True}}[store]
+    queue = {"memory": {"db_path": ":memory:"}, "sqlite": {"db_path": "queue.db"}, "redis": {"in_redis": True}}[store]
     cache = {"redis": {"endpoints": [request.getfixturevalue("redis").url]}} if store == "redis" else {}
     with serve({"path": "/q", "type": "queuefs", "queue": queue}, cache=cache) as server:
         assert server.request("POST", "/api/v1/directories?path=/q/a")[0] == 201

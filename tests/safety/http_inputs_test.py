@@ -16,7 +16,7 @@ from harness.support import rounds_until
 MOUNTS = [
     {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}},
     {"path": "/kv", "type": "kvfs"},
-    {"path": "/queue", "type": "queuefs"},
+    {"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}},
 ]
 ROOTS = ("/local", "/memfs", "/sql", "/kv")
 LARGE = (1 << 20) + 1  # tagged by version, not by content

@@ -193,7 +193,12 @@ def test_readers_never_see_a_partial_rewrite():
 
 
 def test_modes_are_applied_or_rejected():
-    with Server(mounts=[{"path": "/kv", "type": "kvfs"}, {"path": "/queue", "type": "queuefs"}]) as server:
+    with Server(
+        mounts=[
+            {"path": "/kv", "type": "kvfs"},
+            {"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}},
+        ]
+    ) as server:
 
         def chmod(path, bits):
             return server.json("POST", f"/api/v1/chmod?path={path}", {"mode": bits})[0]

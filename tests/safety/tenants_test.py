@@ -74,7 +74,10 @@ def make_tree(home):
 
 
 def start(cache=None, **settings):
-    mounts = [{"path": "/queue", "type": "queuefs"}, local_mount("deep", "/deep/mount")]
+    mounts = [
+        {"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}},
+        local_mount("deep", "/deep/mount"),
+    ]
     return Server({"tokens_file": "tokens", **settings}, before=make_tree, mounts=mounts, cache=cache)
 
 

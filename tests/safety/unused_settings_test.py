@@ -57,13 +57,15 @@ CACHE_KEYS = [
     ),
 ]
 POSTGRES = "type: sqlfs, sql: {backend: postgresql, user: u, database: d, "
+QUEUE = "type: queuefs, queue: {db_path: ':memory:'}, "
+SQLITE = "type: sqlfs, sql: {db_path: ':memory:'}, "
 MOUNT_KEYS = [
     ("encrypted", "type: memfs, encrypted: true", "type: memfs, encrypted: false"),
-    ("cache", "type: queuefs, cache: true", "type: queuefs, cache: false"),
+    ("cache", QUEUE + "cache: true", QUEUE + "cache: false"),
     ("cache", "type: serverinfofs, cache: true", "type: memfs, cache: true"),
-    ("exclusive", "type: memfs, exclusive: true", "type: sqlfs, exclusive: true"),
-    ("revalidate_ms", "type: queuefs, revalidate_ms: 5", "type: sqlfs, revalidate_ms: 5"),
-    ("sql.tls", "type: sqlfs, sql: {tls: verify}", POSTGRES + "tls: verify}"),
+    ("exclusive", "type: memfs, exclusive: true", SQLITE + "exclusive: true"),
+    ("revalidate_ms", QUEUE + "revalidate_ms: 5", SQLITE + "revalidate_ms: 5"),
+    ("sql.tls", "type: sqlfs, sql: {db_path: d, tls: verify}", POSTGRES + "tls: verify}"),
     ("sql.ca_file", POSTGRES + "ca_file: c}", POSTGRES + "ca_file: c, tls: verify}"),
     ("queue.db_path", "type: queuefs, queue: {db_path: q, in_redis: true}", "type: queuefs, queue: {db_path: q}"),
     (

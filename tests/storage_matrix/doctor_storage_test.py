@@ -77,7 +77,7 @@ def test_passes_on_every_mount_and_backup_and_claims_nothing(tmp_path):
             {"path": "/local", **local(tmp_path / "data"), "backups": backups},
             {"path": "/sql", "type": "sqlfs", "sql": {"db_path": tmp_path / "tree.db"}},
             {"path": "/memory", "type": "memfs"},
-            {"path": "/queue", "type": "queuefs"},
+            {"path": "/queue", "type": "queuefs", "queue": {"db_path": ":memory:"}},
         ],
     )
     assert verdicts("-c", config) == {

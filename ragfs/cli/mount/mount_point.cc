@@ -121,7 +121,7 @@ Result<void> check_no_recursion(const std::string& mount_point, const Config& co
   std::vector<std::string> trees;
   const auto add_storage = [&](const MountConfig& storage) {
     if (storage.has_local_dir()) trees.push_back(storage.local_dir);
-    own_paths.insert(own_paths.end(), {storage.local_dir, storage.sql.db_path});
+    if (storage.is_persistent()) own_paths.insert(own_paths.end(), {storage.local_dir, storage.sql.db_path});
   };
   for (const MountConfig& mount : config.mounts) {
     add_storage(mount);

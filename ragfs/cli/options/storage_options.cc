@@ -8,6 +8,7 @@
 
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/options/url.h"
+#include "ragfs/config/scalars.h"
 
 namespace ragfs::cli {
 
@@ -19,10 +20,12 @@ void add_root_options(CLI::App& app, GlobalOptions& options) {
       ->type_name("URL");
   app.add_option("--cache-dir", options.cache.directory, "with --root, also cache on disk, in this directory")
       ->type_name("DIR");
-  app.add_option_function<uint64_t>(
-         "--cache-size", [&options](const uint64_t& bytes) { options.cache.size_bytes = bytes; },
+  app.add_option_function<std::string>(
+         "--cache-size", [&options](const std::string& text) { options.cache.size_bytes = parse_byte_size(text); },
          "with --root, size of the cache in --cache-dir, or else in memory, such as 2GiB")
-      ->transform(CLI::AsSizeValue(/*kb_is_1000=*/false).description(""))
+      ->check([](const std::string& text) -> std::string {
+        return parse_byte_size(text) ? "" : "a size such as 512MiB or 2GB is expected";
+      })
       ->type_name("SIZE");
 }
 

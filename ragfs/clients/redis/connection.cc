@@ -39,17 +39,18 @@ Result<void> send_password(ClientContext& context, Connection& connection, const
 Result<void> log_in(ClientContext& context, Connection& connection, const Credentials& credentials, Deadline deadline) {
   const std::string user = credentials.username.empty() ? "default" : credentials.username;
   const std::string password = credentials.password.value();
-  const std::string command = password.empty() ? encode_command({"PING"}) : encode_command({"AUTH", user, password});
+  const bool is_anonymous = password.empty() && (credentials.username.empty() || !credentials.may_be_empty);
+  const std::string command = is_anonymous ? encode_command({"PING"}) : encode_command({"AUTH", user, password});
   Request request(command, 1, deadline);
   RAGFS_RETURN_IF_ERROR(connection.pipeline.run(request));
   const RespValue& reply = request.replies[0];
   if (!reply.is_error()) return {};
   const ReplyError kind = classify(reply.text.view());
   // Without a password, the PING only tests for login errors. Other errors are left to the commands that follow.
-  if (password.empty() && !is_fatal_login_error(kind)) return {};
+  if (is_anonymous && !is_fatal_login_error(kind)) return {};
   if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
-    const auto to_error = password.empty() ? error_of_reply : error_of_login_reply;
+    const auto to_error = is_anonymous ? error_of_reply : error_of_login_reply;
     return std::unexpected(to_error(reply.text.view(), connection.pipeline.server()));
   }
   // Servers before 6.0 and some proxies do not accept a user name.

@@ -30,8 +30,9 @@ struct Endpoint {
 enum class Mode : uint8_t { standalone, sentinel, cluster };
 
 struct Credentials {
-  std::string username;  // "" = the default user
-  Secret password;       // empty = no AUTH
+  std::string username;       // "" = the default user
+  Secret password;            // empty = no AUTH, unless `may_be_empty` and `username` are set
+  bool may_be_empty = false;  // the user may have the ACL rule `nopass`
 };
 
 struct TlsConfig {

@@ -14,6 +14,7 @@
 #include "ragfs/backends/queue/library_commands.h"
 #include "ragfs/backends/queue/queue_backend.h"
 #include "ragfs/backends/queue/redis_queue_store.h"
+#include "ragfs/backends/s3/features/tree_location.h"
 #include "ragfs/backends/s3/s3_backend.h"
 #include "ragfs/backends/serverinfo/server_info_backend.h"
 #include "ragfs/backends/sql/sql_backend.h"
@@ -63,6 +64,7 @@ Result<std::shared_ptr<Backend>> open_kvfs(const MountConfig& /*mount*/) {
 
 Result<std::shared_ptr<Backend>> open_queuefs(const MountConfig& mount) {
   QueueConfig config{mount.queue};
+  if (!mount.is_persistent()) config.db_path.clear();  // selects the store in memory
   config.capacity_bytes = within_memory_limit(config.capacity_bytes);
   config.durability = durability_of(mount);
   return QueueBackend::open(config);
@@ -108,19 +110,31 @@ Result<Secret> read_secret(std::string_view field, const std::string& env, const
   return secret;
 }
 
+Result<Secret> read_optional_secret(std::string_view field, const std::string& env, const std::string& file,
+                                    const std::string& given) {
+  const char* const value = std::getenv(env.c_str());
+  return value != nullptr && *value == '\0' ? Secret(given) : read_secret(field, env, file, given);
+}
+
 namespace {
+
+[[maybe_unused]] Result<s3::S3Config> s3_config_of(const MountConfig& mount) {
+  const S3Section& section = mount.s3;
+  RAGFS_ASSIGN_OR_RETURN(auto secret_key, read_secret("s3.secret_access_key", section.secret_access_key_env,
+                                                      section.secret_access_key_file, section.given_secret_access_key));
+  RAGFS_ASSIGN_OR_RETURN(
+      auto token, read_optional_secret("s3.session_token", section.session_token_env, "", section.given_session_token));
+  s3::S3Config config{section, std::move(secret_key), token.value()};
+  config.confirm_writes = mount.cache;  // only the cache needs it
+  config.waits_for_outages = mount.waits_for_outages;
+  return config;
+}
 
 Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
-    const S3Section& section = mount.s3;
-    RAGFS_ASSIGN_OR_RETURN(auto secret_key,
-                           read_secret("s3.secret_access_key", section.secret_access_key_env,
-                                       section.secret_access_key_file, section.given_secret_access_key));
-    RAGFS_ASSIGN_OR_RETURN(auto token,
-                           read_secret("s3.session_token", section.session_token_env, "", section.given_session_token));
-    s3::S3Config config{section, std::move(secret_key), token.value()};
-    config.confirm_writes = mount.cache;  // only the cache needs it
-    config.waits_for_outages = mount.waits_for_outages;
+    MountConfig resolved = mount;
+    RAGFS_RETURN_IF_ERROR(resolve_null_prefix(resolved));
+    RAGFS_ASSIGN_OR_RETURN(const s3::S3Config config, s3_config_of(resolved));
     return s3::S3Backend::open(config);
   }
   return feature::kS3.missing();
@@ -128,8 +142,8 @@ Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
 
 Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   const SqlSection& section = mount.sql;
-  RAGFS_ASSIGN_OR_RETURN(
-      auto password, read_secret("sql.password", section.password_env, section.password_file, section.given_password));
+  RAGFS_ASSIGN_OR_RETURN(auto password, read_optional_secret("sql.password", section.password_env,
+                                                             section.password_file, section.given_password));
   SqlConfig config;
   config.database = SqlConfig::Database::sqlite;
   if (section.backend == "postgresql") config.database = SqlConfig::Database::postgresql;
@@ -186,12 +200,17 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
     RAGFS_ASSIGN_OR_RETURN(auto endpoint, redis::Endpoint::parse(text));
     out.endpoints.push_back(std::move(endpoint));
   }
-  RAGFS_ASSIGN_OR_RETURN(auto password, read_secret("redis.password", section.password_env, section.password_file,
-                                                    section.given_password));
-  RAGFS_ASSIGN_OR_RETURN(auto sentinel, read_secret("redis.sentinel_password", section.sentinel_password_env,
-                                                    section.sentinel_password_file, section.given_sentinel_password));
-  out.credentials = {section.username, password};
-  out.sentinel_credentials = {section.sentinel_username, sentinel};
+  RAGFS_ASSIGN_OR_RETURN(auto password, read_optional_secret("redis.password", section.password_env,
+                                                             section.password_file, section.given_password));
+  out.credentials = {.username = section.username, .password = password, .may_be_empty = !section.password_env.empty()};
+  if (out.mode == redis::Mode::sentinel) {
+    RAGFS_ASSIGN_OR_RETURN(auto sentinel,
+                           read_optional_secret("redis.sentinel_password", section.sentinel_password_env,
+                                                section.sentinel_password_file, section.given_sentinel_password));
+    out.sentinel_credentials = {.username = section.sentinel_username,
+                                .password = sentinel,
+                                .may_be_empty = !section.sentinel_password_env.empty()};
+  }
   out.master_name = section.master_name;
   out.db = section.db;
   out.key_prefix = section.key_prefix;
@@ -233,6 +252,19 @@ std::vector<std::string> available_providers() {
 
 Result<void> check_provider_available(const CacheConfig& cache) {
   return provider_descriptor(cache.provider).check_available(cache);
+}
+
+Result<void> resolve_null_prefix(MountConfig& mount) {
+  if (!mount.s3.prefix_is_null) return {};
+  if constexpr (feature::kS3.built) {
+    RAGFS_ASSIGN_OR_RETURN(const s3::S3Config config, s3_config_of(mount));
+    RAGFS_ASSIGN_OR_RETURN(const std::unique_ptr<s3::S3Backend> backend, s3::S3Backend::open(config));
+    const s3::TreeKind kind = mount.name.empty() ? s3::TreeKind::primary : s3::TreeKind::backup;
+    RAGFS_ASSIGN_OR_RETURN(const bool is_at_root, s3::is_tree_at_bucket_root(backend->bucket(), kind));
+    if (is_at_root) mount.s3.prefix.clear();
+  }
+  mount.s3.prefix_is_null = false;
+  return {};
 }
 
 Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const CacheConfig& cache,

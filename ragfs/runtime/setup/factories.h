@@ -31,6 +31,9 @@ struct PathLocksConfig;
 // if there is none. `field` is the configuration key, for error messages.
 Result<Secret> read_secret(std::string_view field, const std::string& env, const std::string& file,
                            const std::string& given = {});
+// The same for a password or token that a server may not need. Templates pass an empty variable in that case.
+Result<Secret> read_optional_secret(std::string_view field, const std::string& env, const std::string& file,
+                                    const std::string& given = {});
 
 // Translates the section `redis`, and reads its passwords. Errors: config.
 Result<redis::RedisConfig> redis_config(const CacheConfig& cache);
@@ -43,6 +46,11 @@ std::vector<std::string> known_providers();
 std::vector<std::string> available_providers();
 // Does not open the provider. Errors: config, naming the build option or the missing file.
 Result<void> check_provider_available(const CacheConfig& cache);
+
+// If the prefix of an S3 mount or backup was null in ov.conf, sets it to the place that holds the files
+// (null_prefix.h). open_backend() does this too, so only a caller that uses the prefix afterwards needs it. Errors:
+// config if both places hold files; those of the store.
+Result<void> resolve_null_prefix(MountConfig& mount);
 
 // Queues in Redis use `redis`, or else a new client for the server in `cache`. Errors: config if the backend type is
 // unknown or not in this build; those of the backend, such as a missing directory.

@@ -45,6 +45,7 @@ Result<std::shared_ptr<Backend>> open_other_storage(Backend& primary, const Moun
 Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount, MountConfig backup,
                                              OnOutage on_outage) {
   backup.waits_for_outages = on_outage == OnOutage::wait;
+  RAGFS_RETURN_IF_ERROR(resolve_null_prefix(backup));
   RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
   if (!overlaps) return open_other_storage(primary.backend(), backup);
   return fail(ErrorCode::invalid_data,

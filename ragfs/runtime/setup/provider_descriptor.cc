@@ -134,7 +134,7 @@ constexpr ProviderDescriptor kMooncakeDescriptor{
 
 Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const ProviderContext& context) {
   const YuanrongSection& section = cache.yuanrong;
-  RAGFS_ASSIGN_OR_RETURN(auto token, read_secret("yuanrong.token", section.token_env, section.token_file));
+  RAGFS_ASSIGN_OR_RETURN(auto token, read_optional_secret("yuanrong.token", section.token_env, section.token_file));
   RAGFS_ASSIGN_OR_RETURN(auto key, read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file));
   return open_engine(yuanrong_engine(section, {token, key}), cache, context.log);
 }

@@ -62,7 +62,8 @@ StorageProfile storage_profile(const MountConfig& mount) {
 
 std::string detail_of(const MountConfig& mount) {
   if (mount.type == "s3fs") {
-    return fmt::format("{}{}{}{}{}", mount.s3.bucket, mount.s3.prefix.empty() ? "" : "/", mount.s3.prefix,
+    const std::string place = mount.s3.prefix_is_null ? " with a null prefix" : "/" + mount.s3.prefix;
+    return fmt::format("{}{}{}{}", mount.s3.bucket, mount.s3.prefix.empty() ? "" : place,
                        mount.s3.endpoint.empty() ? "" : " at ", mount.s3.endpoint);
   }
   if (mount.type == "sqlfs" && mount.sql.backend != "sqlite") {
@@ -82,11 +83,7 @@ bool may_be_shared(const MountConfig& mount) {
   return mount.sql.backend != "sqlite" || std::filesystem::exists(mount.sql.db_path, error);
 }
 
-// A default SqlSection is an in-memory SQLite database; any other SQL setting counts as access to the host.
-bool uses_host_resources(const MountConfig& mount) {
-  return mount.type == "localfs" || mount.type == "s3fs" || mount.sql != SqlSection() || mount.queue.in_redis ||
-         !mount.queue.db_path.empty();
-}
+bool uses_host_resources(const MountConfig& mount) { return mount.is_persistent() || mount.queue.in_redis; }
 
 bool has_persistent_files(const MountConfig& mount) { return mount.is_persistent() && mount.type != "queuefs"; }
 

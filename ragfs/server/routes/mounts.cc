@@ -5,6 +5,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/variables.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/runtime/setup/storage_profile.h"
@@ -47,7 +48,7 @@ Result<std::string> config_value(const std::string& key, const Json& value) {
 // Errors: invalid_argument; config.
 Result<MountConfig> parse_mount(const std::string& type, const Path& path, const Json& config) {
   std::string text = fmt::format("storage:\n  agfs:\n    mounts:\n      - path: {}\n        type: {}\n",
-                                 dump(Json(path.text())), dump(Json(type)));
+                                 dump(Json(escape_variables(path.text()))), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
     if (key == "backups") {
