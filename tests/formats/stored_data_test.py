@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from harness.support import run
-from sample_kinds import KINDS
+from sample_kinds import KINDS, LATER
 from sample_outline import outline
 from sample_site import SAMPLES, Redis, Site
 
@@ -43,6 +43,19 @@ def test_writes_the_same_encoding(archive, tmp_path):
         kind.write(site)
         site.pack()
         assert outline(site.folder) == outline(tmp_path) != set()
+
+
+def test_a_new_primary_takes_over_a_backup_of_the_first_format():
+    kind = KINDS["encrypted_backup"]
+    with Site(kind.server) as site:
+        site.unpack(SAMPLES / "0.3.0/encrypted_backup.tar.xz")
+        assert (site.folder / "backup/.ragfs-mirror.owned").read_bytes().startswith(b"ragfs-mirror 1 ")
+        successor = kind.agfs(site, kind.restored(site))
+        assert "another primary" in site.ragfs(successor, "backup", "verify", "--repair", code=1).stderr
+        site.ragfs(successor, "backup", "take-over")
+        site.store(successor, LATER)
+        kind.assert_restores(site, kind.files | LATER)
+        assert "another primary" in kind.repair(site, code=1)
 
 
 # Before release 0.2.0, two encodings differed from those of its samples. These tests edit a sample accordingly.
