@@ -44,10 +44,10 @@ class Group:
         self.handler = self.faults
         self.proxy = stack.enter_context(S3Proxy(minio, lambda *arguments: self.handler(*arguments)))
         self._tree, self._folder = new_s3_tree(self.proxy.url), Path(tempfile.mkdtemp())
-        config = agfs_config(cache={"coordination": {"redis": redis}} if redis else {})
+        log = {"coordination": {"redis": redis}} if redis else {}
         sections = {"pathlock": {"lock_expire_secs": expire_s}}
-        for parameters in ({}, {}, {"cache": False}):
-            start = functools.partial(Peer, {"/local": ("s3fs", self._tree[1] | parameters)}, sections, config=config)
+        for cache in (log, log, log | {"enabled": False}):
+            start = functools.partial(Peer, {"/local": self._tree}, sections, config=agfs_config(cache=cache))
             if redis:
                 self.hosts.append(stack.enter_context(Host([port_of(self.proxy.url), *ports])))
             peer = self.hosts[-1].call(start) if redis else start()
