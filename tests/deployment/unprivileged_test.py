@@ -6,7 +6,16 @@ import os
 import pytest
 
 from harness.command import PERMISSION, succeeds, try_ragfs
-from harness.deployed import config_file, errors, give_to_nobody, python_calls, read_files, server, write_files
+from harness.deployed import (
+    GUARD_FILE,
+    config_file,
+    errors,
+    give_to_nobody,
+    python_calls,
+    read_files,
+    server,
+    write_files,
+)
 
 pytestmark = pytest.mark.integration
 
@@ -115,7 +124,10 @@ def test_a_move_does_not_take_unreadable_for_absent(tmp_path):
     results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": data}], *moves], **NOBODY)
     assert [error["error"] for error in errors(results)] == ["AGFSPluginError"] * len(moves), results  # as in upstream
     assert all("permission denied" in error["message"] for error in errors(results)), results
+    # The command takes the same lock, as long as the module's file marks the directory as OpenViking's.
+    assert try_ragfs("--root", data, "mv", "/a", "/b", **NOBODY).returncode == PERMISSION
     assert read_files(data) == before
+    (data / GUARD_FILE).unlink()
     succeeds("--root", data, "mv", "/a", "/b", **NOBODY)
     assert read_files(data) == {name.replace("a/", "b/"): content for name, content in before.items()}
 
