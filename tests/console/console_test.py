@@ -10,8 +10,9 @@ from urllib.parse import quote
 import pytest
 
 from browser import DOWN, ENTER, HOME, LEFT, RIGHT, TAB, chromium
+from harness.config import local_mount
 from harness.server import Server
-from harness.support import wait_for_file_events
+from harness.support import reserved_port, wait_for_file_events
 
 pytestmark = pytest.mark.integration
 
@@ -268,6 +269,82 @@ def test_files_view():
         open_unusual_files(browser, server)
         follow_a_link_to_a_queue(browser, server)
         open_hostile_files(browser, server, listener)
+
+
+def repeat_a_search_and_a_file(browser, server):
+    open_path(browser, server, "/notes?q=ebb&in=text")
+    browser.see(".empty", "No matches")
+    server.succeed("PUT", "/api/v1/files?path=/notes/tide.txt", b"ebb")
+    browser.click("[role=search] button")
+    browser.click(".match")
+    browser.see(".source", "ebb")
+    browser.click("[role=treeitem]", "tide.txt")
+    browser.wait(lambda: browser.evaluate("location.hash") == "#/files/notes/tide.txt", "link without a line")
+    for selector, text in (("[role=treeitem]", "flood"), (".breadcrumbs a", "slack")):
+        browser.see(".source")
+        server.succeed("PUT", "/api/v1/files?path=/notes/tide.txt", text.encode())
+        browser.click(selector, "tide.txt")
+        browser.see(".source", text)
+
+
+def see_the_match_of_a_regex(browser, server):
+    server.succeed("PUT", "/api/v1/files?path=/notes/long.txt", b"a" * 60 + b" filler" * 200 + b" gauge 42")
+    open_path(browser, server, "/notes?in=regex&q=" + quote(r"gauge \d+"))
+    browser.see("mark", "gauge 42")
+    assert len(browser.texts(".match")[0]) < 300
+    # A browser does not know the first syntax, and needs exponential time for the second expression.
+    for pattern in (r"gauge (?P<height>\d+)", "(a+)+b|42"):
+        open_path(browser, server, "/notes/tide.txt")
+        browser.see(".source")
+        open_path(browser, server, "/notes?in=regex&q=" + quote(pattern))
+        browser.see(".match", "gauge 42")
+
+
+def keep_the_place_in_a_long_list(browser, server):
+    def top_of(name):
+        link = "[...document.querySelectorAll('#content a')].find((each) => each.innerText === arguments[0])"
+        return browser.evaluate(f"{link}?.getBoundingClientRect().top", name)
+
+    open_path(browser, server, "/many")
+    browser.see(".notice", "first 200 entries")
+    browser.evaluate("scrollTo(0, document.body.scrollHeight)")
+    before = top_of("0199")
+    browser.click(".notice button", "Show more")
+    browser.see("#content td", "0299")
+    assert 0 < top_of("0199") == before
+    browser.evaluate("scrollBy(0, 2000)")
+    before = top_of("0250")
+    browser.click("#content a", "0250")
+    browser.see(".empty", "is empty")
+    browser.driver.back()
+    browser.wait(lambda: top_of("0250") == before, "return to the same place")
+
+
+def test_files_view_stays_current(tmp_path):
+    write_files(tmp_path, {"notes/log.txt": "first", "other/a.txt": "", **{f"many/{n:04}": "" for n in range(300)}})
+    with chromium() as browser, reserved_port() as port:
+
+        def serve():
+            return Server({"address": f"127.0.0.1:{port}"}, mounts=[local_mount(tmp_path, "/")], default_mounts=False)
+
+        with serve() as server:
+            repeat_a_search_and_a_file(browser, server)
+            see_the_match_of_a_regex(browser, server)
+            keep_the_place_in_a_long_list(browser, server)
+            browser.click("#views a", "Status")
+            browser.wait(lambda: browser.texts(".chart dd")[0].endswith("%"), "hit ratio of an idle server")
+            open_path(browser, server, "/notes")
+            browser.see("[role=treeitem]", "log.txt")
+        browser.click("#content a", "log.txt")
+        browser.see("[role=alert]", "does not answer")
+        browser.evaluate("document.querySelector('[data-path=\"/other\"] .toggle').click()")
+        browser.see(".note", "does not answer")
+        assert {"notes", "log.txt"} <= set(browser.texts("[role=treeitem]"))
+        assert browser.evaluate("document.querySelector('[type=search]').placeholder") == "Search in notes"
+        with serve():
+            browser.see(".source", "first")
+            browser.see("[role=treeitem]", "a.txt")
+        assert browser.errors() == []
 
 
 TOKENS = {

@@ -19,7 +19,8 @@ export async function request(route, parameters, {body, signal} = {}) {
   const headers = token ? {Authorization: `Bearer ${token}`} : {};
   const options = body ? {method: "POST", body: JSON.stringify(body)} : {};
   const response = await fetch(urlOf(route, parameters), {...options, headers, signal, cache: "no-store"}).catch(() => {
-    throw new Error("The server does not answer. Check that it is running and reachable.");
+    const error = new Error("The server does not answer. Check that it is running and reachable.");
+    throw Object.assign(error, {isUnanswered: true});
   });
   if (response.ok) return response;
   const reply = await response.json().catch(() => ({}));
@@ -28,5 +29,10 @@ export async function request(route, parameters, {body, signal} = {}) {
   const error = new Error(reply.error ?? `HTTP status ${response.status}`);
   throw Object.assign(error, {status: response.status, kind: reply.kind});
 }
+
+export const RETRY_MS = 2000;
+
+// Whether the server was not there to answer, as during a restart. A proxy reports that with the status 502 or 503.
+export const isOutage = (error) => error.isUnanswered || error.status === 502 || error.status === 503;
 
 export const json = async (...args) => (await request(...args)).json();

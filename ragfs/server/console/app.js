@@ -9,6 +9,7 @@ import {empty, failure, fill, h, icon} from "./dom.js";
 import {FilesView} from "./files.js";
 import {display, fromUrl, nameOf, pathOf} from "./paths.js";
 import {StatusView} from "./status.js";
+import {beginVisit, go, restoreScroll} from "./visits.js";
 
 const main = document.querySelector("main");
 const byId = (id) => document.getElementById(id);
@@ -25,6 +26,7 @@ function route() {
   if (!session) return;
   navigation.abort();
   navigation = new AbortController();
+  const visit = beginVisit();
   const [, name, rest, query] = location.hash.match(/^#?\/?([^/?]*)([^?]*)\??(.*)$/);
   const view = name || (session.caller.can("metrics") || !session.caller.can("read") ? "status" : "files");
   for (const link of byId("views").children) link.ariaCurrent = link.hash === `#/${view}` ? "page" : null;
@@ -33,11 +35,11 @@ function route() {
   } else if (view === "files") {
     const path = rest.length > 1 ? fromUrl(rest) : session.caller.root;
     show(path === "/" ? "Files" : display(nameOf(path)), session.files.element);
-    session.files.open(path, new URLSearchParams(query), navigation.signal);
+    session.files.open(path, new URLSearchParams(query), visit, navigation.signal);
   } else {
     show("Not found", empty("This page does not exist", h("a", {href: "#/"}, "Go to the start page")));
   }
-  scrollTo(0, 0);
+  restoreScroll(visit, navigation.signal);
 }
 
 function setSession(caller) {
@@ -72,17 +74,27 @@ function showLogin(problem) {
   input.focus();
 }
 
+let startTimer;
+
 async function start() {
+  clearTimeout(startTimer);
   try {
     const reply = await api.json("whoami");
     setSession({...reply, root: pathOf(reply, "root"), can: (scope) => reply.scopes.includes(scope)});
     route();
   } catch (error) {
     if (error.status !== 401) show("Error", failure(error, start));
+    if (api.isOutage(error)) startTimer = setTimeout(start, api.RETRY_MS);
   }
 }
 
 addEventListener("hashchange", route);
+addEventListener("click", (event) => {
+  const opensHere = !event.defaultPrevented && !event.ctrlKey && !event.metaKey && !event.shiftKey && !event.altKey;
+  if (!opensHere || event.target.closest("a")?.href !== location.href) return;
+  event.preventDefault();
+  go(location.hash);
+});
 addEventListener("unauthorized", () => {
   if (main.querySelector(".login") && !api.hasToken()) return;  // another request has already reported it
   showLogin(api.hasToken() ? "The server does not accept this token. It may be mistyped or revoked." : null);

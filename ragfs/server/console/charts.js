@@ -30,14 +30,14 @@ export class LiveChart {
     this.#chart = new Chart(canvas, {type: "line", data: {datasets}, options: chartOptions(format, axis)});
   }
 
-  // Appends one value per series. null leaves a gap.
-  add(values, footer) {
+  // Appends one value per series. null leaves a gap. `figures` are the numbers above the chart.
+  add(values, footer, figures = values) {
     const now_s = performance.now() / 1000;
     this.#samples = this.#samples.filter((sample) => now_s - sample.time_s <= MAX_WINDOW_S);
     this.#samples.push({time_s: now_s, values});
     this.#chart.data.datasets.forEach((dataset, i) => {
       dataset.data = this.#samples.map((sample) => ({x: sample.time_s - now_s, y: sample.values[i]}));
-      fill(this.#values[i], this.#format(values[i]));
+      fill(this.#values[i], this.#format(figures[i]));
     });
     const window_s = Math.max(1, Math.ceil((now_s - this.#samples[0].time_s) / MIN_WINDOW_S)) * MIN_WINDOW_S;
     this.#chart.options.scales.x.min = -window_s;

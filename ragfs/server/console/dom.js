@@ -1,5 +1,7 @@
 // Builds DOM nodes. Strings always become text nodes: the console never parses stored text as HTML.
 
+import {isOutage, RETRY_MS} from "./api.js";
+
 // Creates an element. An attribute "onNAME" adds an event listener. Attributes and children that are false, null or
 // undefined are left out.
 export function h(tag, attributes, ...children) {
@@ -61,12 +63,24 @@ export function failure(error, retry) {
     h("button", {onclick: retry}, "Try again"));
 }
 
-// Returns an element that shows the result of `load`, or its error with a button to try again.
-export function deferred(load) {
+// Returns an element that shows the result of `load`, or its error with a button to try again. With `retries`, it also
+// tries again by itself during an outage of the server, so `load` must then have no effect on the server.
+export function deferred(load, {retries = false} = {}) {
   const element = h("div", {class: "stack"});
-  const run = async () => {
+  let timer;
+  const attempt = async () => {
+    try {
+      fill(element, await load());
+    } catch (error) {
+      // An unchanged error stays, so that its button keeps the focus and a screen reader does not repeat it.
+      if (element.querySelector(".failure p")?.textContent !== error.message) fill(element, failure(error, run));
+      if (retries && isOutage(error)) timer = setTimeout(() => element.isConnected && attempt(), RETRY_MS);
+    }
+  };
+  const run = () => {
+    clearTimeout(timer);
     fill(element, loading());
-    fill(element, await load().catch((error) => failure(error, run)));
+    attempt();
   };
   run();
   return element;

@@ -8,6 +8,7 @@ import {chain, display, linkTo, nameOf, parentOf, pathOf} from "./paths.js";
 import {documentOf, filePage} from "./preview.js";
 import {searchPage} from "./search.js";
 import {Tree} from "./tree.js";
+import {go} from "./visits.js";
 
 const FIRST_ENTRIES = 200;
 const MAX_ENTRIES = 5000;
@@ -27,7 +28,7 @@ export class FilesView {
     this.#tree = new Tree(caller.root);
     const onsubmit = (event) => {
       event.preventDefault();
-      location.hash = linkTo(this.#directory, this.#query.value ? {q: this.#query.value, in: this.#mode.value} : {});
+      go(linkTo(this.#directory, this.#query.value ? {q: this.#query.value, in: this.#mode.value} : {}));
     };
     const form = h("form", {role: "search", onsubmit}, this.#query, this.#mode, h("button", {}, "Search"));
     this.element = caller.can("read")
@@ -37,25 +38,26 @@ export class FilesView {
       : empty("This token cannot read files", "Sign in with a token that has the read scope to browse and search.");
   }
 
-  // `signal` is aborted when the user leaves the page.
-  open(path, parameters, signal) {
+  // `visit` is the page's record (visits.js). `signal` is aborted when the user leaves the page.
+  open(path, parameters, visit, signal) {
     if (!this.#caller.can("read")) return;
     const query = parameters.get("q");
     this.#query.value = query ?? "";
     if (query) this.#mode.value = ["regex", "names"].includes(parameters.get("in")) ? parameters.get("in") : "text";
+    const mode = this.#mode.value;
     this.#directory = path;
     fill(this.#breadcrumbs, chain(this.#caller.root, path).map((each, index) =>
       h("a", {href: linkTo(each)}, each === "/" ? "All files" : display(index === 0 ? each.slice(1) : nameOf(each)))));
     fill(this.#content, deferred(async () => {
       const info = await api.json("stat", {path}, {signal}).catch((error) => {
-        if (!signal.aborted) this.#select(this.#caller.root, true);
+        if (error.status === 403 || error.status === 404) this.#select(this.#caller.root, true);
         if (error.status === 404) error.message = `There is no file or directory at ${display(path)}.`;
         throw error;
       });
       this.#select(path, info.isDir);
-      if (!info.isDir) return filePage(path, info, parameters, signal);
-      return query ? searchPage(path, query, this.#mode.value, signal) : directoryPage(path, signal);
-    }));
+      if (query) return searchPage(this.#directory, query, mode, signal);
+      return info.isDir ? directoryPage(path, visit, signal) : filePage(path, info, parameters, signal);
+    }, {retries: true}));
     // The link that had the focus may be gone.
     if (document.activeElement === document.body) this.#content.focus({preventScroll: true});
   }
@@ -68,17 +70,24 @@ export class FilesView {
   }
 }
 
-async function directoryPage(path, signal) {
+async function directoryPage(path, visit, signal) {
   const list = (limit) => api.json("abstracts", {path, node_limit: limit, show_hidden: true}, {signal});
   // A large directory may list its summaries too late, so they are read by name.
   const summaryFile = (name) => documentOf(`${path === "/" ? "" : path}/${name}`, signal);
-  const [reply, abstract, overview] =
-    await Promise.all([list(FIRST_ENTRIES), summaryFile(".abstract.md"), summaryFile(".overview.md")]);
+  const [reply, abstract, overview] = await Promise.all(
+    [list(visit.showsAll ? MAX_ENTRIES : FIRST_ENTRIES), summaryFile(".abstract.md"), summaryFile(".overview.md")]);
   const listing = h("div", {class: "stack"});
-  const showMore = () => fill(listing, deferred(async () => entryTable(await list(MAX_ENTRIES), null)));
+  // The first entries stay on the page until all have arrived, so that the page keeps its scroll position.
+  const showMore = () => listing.lastChild.replaceWith(deferred(async () => {
+    const all = await list(MAX_ENTRIES);
+    const position = scrollY;
+    visit.showsAll = true;
+    fill(listing, entryTable(all, null));
+    scrollTo(0, position);
+  }, {retries: true}));
   return [
     abstract && h("div", {class: "abstract"}, abstract),
-    fill(listing, entryTable(reply, showMore)),
+    fill(listing, entryTable(reply, visit.showsAll ? null : showMore)),
     overview && card(".overview.md", overview),
   ];
 }

@@ -7,6 +7,7 @@ import {display, linkTo, pathOf, toText} from "./paths.js";
 
 const MAX_RESULTS = 200;
 const EXCERPT_CHARACTERS = 240;
+const REGEX_TIMEOUT_MS = 3000;
 
 // `mode` is "text", "regex" or "names". All modes ignore case, except for a glob pattern.
 export async function searchPage(directory, query, mode, signal) {
@@ -51,21 +52,46 @@ async function searchContents(directory, query, mode, signal) {
   const body = {path: toText(directory), pattern: mode === "regex" ? query : escapeRegex(query), recursive: true,
     case_insensitive: true, limit: MAX_RESULTS};
   const reply = await api.json("grep", {}, {body, signal});
-  // The user's own regular expression is not run here: unlike on the server, it could take exponential time.
-  const literal = new RegExp(escapeRegex(query), "iu");
+  const lines = reply.matches.map((match) => match.content);
+  const places = mode === "regex" ? await locate(query, lines) : lines.map((line) => placeOfText(body.pattern, line));
   const files = new Map();
-  for (const match of reply.matches) {
+  for (const [i, match] of reply.matches.entries()) {
     const path = pathOf(match, "file");
     if (!files.has(path)) files.set(path, card(entryLink(path, directory, false)));
     files.get(path).append(h("a", {class: "match", href: linkTo(path, {line: match.line})},
-      h("span", {class: "muted"}, match.line), h("span", {}, excerpt(match.content, literal))));
+      h("span", {class: "muted"}, match.line), h("span", {}, excerpt(match.content, places[i]))));
   }
   return {reply, count: reply.matches.length, results: [...files.values()]};
 }
 
-// Returns the part of `line` around the first match of `pattern`, with the match highlighted.
-function excerpt(line, pattern) {
-  const {index, 0: found} = pattern.exec(line) ?? {index: 0, 0: ""};
+// An escaped text cannot take long to match, so it needs no worker.
+function placeOfText(pattern, line) {
+  const match = new RegExp(pattern, "iu").exec(line);
+  return match && [match.index, match[0].length];
+}
+
+// Returns [index, length] of the first match in each line. An element is missing if the browser cannot find the match,
+// because its regular expressions have another syntax than the server's, or take too long.
+function locate(pattern, lines) {
+  if (lines.length === 0) return [];
+  const worker = new Worker(new URL("regex_worker.js", import.meta.url));
+  return new Promise((resolve) => {
+    setTimeout(resolve, REGEX_TIMEOUT_MS, []);
+    worker.onmessage = (event) => resolve(event.data);
+    worker.onerror = (event) => {
+      event.preventDefault();
+      resolve([]);
+    };
+    worker.postMessage({pattern, lines});
+  }).finally(() => worker.terminate());
+}
+
+// Returns the part of `line` around `place`, a result of locate(), with the match highlighted. Without a place, it
+// returns the whole line, because any shorter part could lack the match.
+function excerpt(line, place) {
+  if (!place) return line;
+  const [index, length] = place;
+  const found = line.slice(index, index + length);
   const start = Math.max(0, index - EXCERPT_CHARACTERS / 3);
   const end = Math.max(start + EXCERPT_CHARACTERS, index + found.length);
   return [start > 0 && "…", line.slice(start, index), found && h("mark", {}, found),

@@ -40,7 +40,7 @@ export class StatusView {
       this.#charts = [
         new LiveChart("Cache hit ratio", ["Hits"], format.percent, {min: 0, max: 1}),
         new LiveChart("Latency", ["Median", "99th percentile"], format.nanoseconds, LATENCY_AXIS),
-        new LiveChart("Requests", ["All", "To backends"], format.rate, {min: 0, suggestedMax: 2}),
+        new LiveChart("Requests", ["File system calls", "Backend calls"], format.rate, {min: 0, suggestedMax: 2}),
       ];
     } else {
       fill(this.#tiers, needsScope("metrics"));
@@ -119,14 +119,17 @@ export class StatusView {
     const buckets = requests.latency.buckets.map((_, i) => increase((s) => s.requests.latency.buckets[i]) ?? 0);
     const [hitRatio, latency, requestRate] = this.#charts;
     const total = ratio(cache.hits, cache.misses);
-    hitRatio.add([ratio(increase((s) => s.cache.hits), increase((s) => s.cache.misses))],
+    const recent = ratio(increase((s) => s.cache.hits), increase((s) => s.cache.misses));
+    hitRatio.add([recent],
       !cache.configured ? "No cache is configured"
-        : total === null ? "No lookups yet" : `${format.percent(total)} since the start`);
+        : total === null ? "No lookups yet" : `${format.percent(total)} since the start`,
+      [recent ?? total]);
     const median_ns = quantile(requests.latency.buckets, 0.5);
     latency.add([quantile(buckets, 0.5), quantile(buckets, 0.99)],
       median_ns === null ? "No requests yet" : `Median ${format.nanoseconds(median_ns)} since the start`);
+    // Backend calls can exceed file system calls, because a search makes many, and so does background work.
     requestRate.add([rate((s) => s.requests.total), rate((s) => s.backend.requests)],
-      `${format.count(requests.total)} in total, ${format.count(backend.requests)} to backends`);
+      `${format.plural(requests.total, "file system call")} and ${format.plural(backend.requests, "backend call")}`);
   }
 }
 

@@ -4,6 +4,7 @@ import * as api from "./api.js";
 import {fill, h, icon} from "./dom.js";
 import {summary} from "./markdown.js";
 import {chain, display, linkTo, nameOf, parentOf, pathOf} from "./paths.js";
+import {go} from "./visits.js";
 
 const MAX_CHILDREN = 200;
 
@@ -43,9 +44,23 @@ export class Tree {
       const entries = reply.entries.map((entry) =>
         ({path: pathOf(entry), isDir: entry.info.isDir, abstract: summary(entry.abstract ?? "")}));
       this.#listings.set(path, {entries, note: reply.truncated && `First ${MAX_CHILDREN} entries`});
-    } catch {
-      this.#listings.set(path, {entries: [], note: "Cannot be listed"});
+    } catch (error) {
+      if (api.isOutage(error)) this.#keepUntilReloaded(path);
+      else this.#listings.set(path, {entries: [], note: "Cannot be listed"});
     }
+  }
+
+  // Keeps the known entries of `path` during an outage of the server, and loads them again unless the user has
+  // collapsed the directory or another load has replaced them.
+  #keepUntilReloaded(path) {
+    const listing = {entries: this.#listings.get(path)?.entries ?? [], note: "The server does not answer"};
+    this.#listings.set(path, listing);
+    setTimeout(async () => {
+      if (this.#listings.get(path) !== listing) return;
+      if (!this.element.isConnected) return this.#listings.delete(path);
+      await this.#load(path);
+      this.#render();
+    }, api.RETRY_MS);
   }
 
   async #toggle(path) {
@@ -69,7 +84,7 @@ export class Tree {
     const onclick = (event) => {
       event.preventDefault();
       if (isDir) this.#toggle(path);
-      else location.hash = linkTo(path);
+      else go(linkTo(path));
     };
     const name = path === "/" ? "All files" : display(nameOf(path));
     const item = h("a", {role: "treeitem", href: linkTo(path), tabindex: -1, title: abstract || null, "data-path": path,
