@@ -39,7 +39,7 @@ if(RAGFS_WITH_YUANRONG AND NOT RAGFS_WITH_YUANRONG MATCHES "^(AUTO|auto)$" AND N
   message(FATAL_ERROR "RAGFS_WITH_YUANRONG=ON: no SDK found. pip install openyuanrong-datasystem==0.8.1, and set "
                       "YUANRONG_HOME to its folder site-packages/yr/datasystem")
 elseif(RAGFS_WHEEL AND RAGFS_WITH_YUANRONG AND NOT YUANRONG_HOME)
-  message(WARNING "No openYuanrong SDK was found, so this wheel lacks that provider (docs/guides/yuanrong.md)")
+  message(WARNING "No openYuanrong SDK was found, so this wheel lacks that provider (docs/guides/engines.md)")
 endif()
 if(YUANRONG_HOME AND RAGFS_WITH_YUANRONG AND NOT RAGFS_SANITIZE STREQUAL "thread") # the SDK crashes under TSan
   file(STRINGS ${YUANRONG_HOME}/VERSION yuanrong_version LIMIT_COUNT 1)

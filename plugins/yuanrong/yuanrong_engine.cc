@@ -256,7 +256,7 @@ int32_t health(Handle* handle, int64_t) {
   if (!handle->connection->is_cluster_split()) return RAGFS_ENGINE_OK;
   last_failure =
       "the workers see only a part of each other's keys. If all of them run, their metadata service has lost its data: "
-      "restart all workers, and use etcd (docs/guides/yuanrong.md)";
+      "restart all workers, and use etcd (docs/guides/engines.md)";
   return RAGFS_ENGINE_UNAVAILABLE;
 }
 

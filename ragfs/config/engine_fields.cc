@@ -15,7 +15,7 @@ constexpr const char* kIsolationHelp =
 
 const Section& mooncake_fields() {
   static const Section spec{
-      "Provider `mooncake`: a Mooncake Store (docs/guides/mooncake.md).",
+      "Provider `mooncake`: a Mooncake Store (docs/guides/engines.md).",
       {
           field("client", &MooncakeSection::client)
               .help("`wheel`: the client from the Python package. `library`: the plugin linked with libmooncake_store, "
@@ -92,7 +92,7 @@ std::vector<Field> yuanrong_auth_fields() {
 const Section& yuanrong_fields() {
   static const Section spec = [] {
     Section s;
-    s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/guides/yuanrong.md).";
+    s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/guides/engines.md).";
     s.fields = {
         field("sdk_dir", &YuanrongSection::sdk_dir)
             .help("Python environment that has the package openyuanrong-datasystem, or its folder yr/datasystem; "
@@ -135,7 +135,7 @@ const Section& yuanrong_fields() {
 const Section& dynamic_fields() {
   static const Section spec{
       "Provider `dynamic`: a library that was written for OpenViking's provider of that name "
-      "(docs/guides/provider-library.md).",
+      "(docs/guides/engines.md).",
       {
           field("library", &DynamicSection::library).help("The shared library.").is_host_path(),
           field("params_file", &DynamicSection::params_file)

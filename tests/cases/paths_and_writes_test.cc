@@ -1,4 +1,4 @@
-// Regression tests for bugs reported against OpenViking's file system (group A in docs/internals/cases.md).
+// Regression tests for bugs reported against OpenViking's file system.
 #include <gtest/gtest.h>
 
 #include <thread>

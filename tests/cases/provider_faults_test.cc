@@ -1,5 +1,4 @@
-// Regression tests for provider faults: rejected values, wrong values and outages (groups E and F in
-// docs/internals/cases.md).
+// Regression tests for provider faults: rejected values, wrong values and outages.
 #include <gtest/gtest.h>
 
 #include <atomic>

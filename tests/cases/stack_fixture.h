@@ -1,7 +1,7 @@
 // CachedStack: a fixture that runs a test on each combination of backend (memfs, localfs) and provider (scripted,
 // embedded). The stack is CachedFileSystem, then HookedFileSystem for fault injection, then the backend.
 //
-// Test suites are named after the bug reports in docs/internals/cases.md. `cached` and `second` are two cached mounts
+// Each test suite checks for a bug that a similar system has had. `cached` and `second` are two cached mounts
 // of the same backend in one process. Reports that concern only a backend are tested in tests/contract.
 // Thread-safety: the file systems may be used from any thread; everything else belongs to the test's thread.
 #pragma once

@@ -1,4 +1,4 @@
-// Regression tests for stale reads reported against other caches (groups B, C and D in docs/internals/cases.md).
+// Regression tests for stale reads reported against other caches.
 #include <gtest/gtest.h>
 
 #include <thread>

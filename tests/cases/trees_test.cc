@@ -1,5 +1,4 @@
-// Regression tests for large directories, interrupted reads and partial removals (groups A and D in
-// docs/internals/cases.md).
+// Regression tests for large directories, interrupted reads and partial removals.
 #include <gtest/gtest.h>
 
 #include <set>

@@ -1,4 +1,4 @@
-// Regression tests from the bug reports in docs/internals/cases.md, run on every backend.
+// Regression tests for bugs that similar systems have had, run on every backend.
 #include <algorithm>
 
 #include "tests/contract/backend_contract.h"

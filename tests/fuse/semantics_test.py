@@ -1,4 +1,4 @@
-"""The guarantee and the table of semantics in docs/reference/mount.md. `a` and `b` are two mounts of one tree."""
+"""The guarantee and the table of semantics in docs/guides/mount.md. `a` and `b` are two mounts of one tree."""
 
 import contextlib
 import errno

@@ -59,7 +59,7 @@ TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts_INTEGRATION) {
   EXPECT_EQ(describe(provider->get(key_of(2), soon())), "two");
 }
 
-// Many threads share one connection per node while slots migrate (cases F05 and F08 in docs/internals/cases.md).
+// Many threads share one connection per node while slots migrate.
 TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);

@@ -38,7 +38,7 @@ class SqlServers : public ::testing::TestWithParam<Database> {
   std::unique_ptr<FileSystem> fs_;
 };
 
-// Regression suites, named after the reports in docs/internals/cases.md.
+// Each suite checks for a bug that a similar system has had.
 class CaseA38 : public SqlServers {};
 class CaseA44 : public SqlServers {};
 

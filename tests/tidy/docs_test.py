@@ -196,30 +196,3 @@ def test_pages_exist():
         ".ci/run",
     ):
         assert name in source.files(), f"{name} is missing"
-
-
-CASES_IN = {
-    "_test.cc": re.compile(r"\bTEST(?:_[FP])?\(\s*Case((?:[A-F]\d\d)+)"),
-    "_test.py": re.compile(r"^def test_case_([a-f]\d\d)_", re.MULTILINE),
-}
-
-
-def test_cases_page():
-    """For each bug report, the page lists only files with a test of that ID, and at least one if any exists."""
-    tested = {}
-    for ending, pattern in CASES_IN.items():
-        for name in source.matching(ending):
-            for ids in pattern.findall(source.text(name)):
-                for case in re.findall(r"[A-F]\d\d", ids.upper()):
-                    tested.setdefault(case, set()).add(name)
-    page = "docs/internals/cases.md"
-    listed = {}
-    for number, line in enumerate(source.lines(page), 1):
-        row = re.match(r"\| ([A-F]\d\d) \| [^|]+ \| ([^|]+) \|$", line)
-        if row:
-            listed[row.group(1)] = set(re.findall(r"`([\w/.]+)`", row.group(2)))
-            there = tested.get(row.group(1), set())
-            assert sorted(listed[row.group(1)] - there) == [], f"{page}:{number}: these files do not test the case"
-            assert bool(listed[row.group(1)]) or not there, f"{page}:{number}: is tested in {sorted(there)}"
-    assert sorted(set(tested) - set(listed)) == [], f"{page} lacks rows for these cases"
-    assert len(listed) > 100, f"too few rows were found in {page}"

@@ -54,7 +54,7 @@ class QueueTest : public ::testing::TestWithParam<bool> {
 const char* store_name(const ::testing::TestParamInfo<bool>& info) { return info.param ? "sqlite" : "memory"; }
 INSTANTIATE_TEST_SUITE_P(Stores, QueueTest, ::testing::Bool(), store_name);
 
-// Regression suites, named after the reports in docs/internals/cases.md.
+// Each suite checks for a bug that a similar system has had.
 class CaseA22 : public QueueTest {};
 class CaseA23 : public QueueTest {};
 class CaseA25 : public QueueTest {};

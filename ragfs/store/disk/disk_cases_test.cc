@@ -1,4 +1,4 @@
-// DiskTier: failures reported for other disk caches (docs/internals/cases.md), and I/O errors at unusual times.
+// DiskTier: failures reported for other disk caches, and I/O errors at unusual times.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 

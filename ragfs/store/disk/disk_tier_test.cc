@@ -19,7 +19,7 @@ namespace {
 
 using Fault = FaultyFiles::Fault;
 
-// One suite per case in docs/internals/cases.md.
+// Each suite checks for a bug that another disk cache has had.
 using CaseB01 = DiskTierTest;
 using CaseB08 = DiskTierTest;
 using CaseB23 = DiskTierTest;
