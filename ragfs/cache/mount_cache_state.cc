@@ -51,7 +51,7 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       cacheable_(config.cacheable && !identity_of(config, backend).empty()),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       is_long_running_(config.is_long_running),
-      writes_trust_absence_(config.exclusive || config.is_openviking_storage),
+      omits_directory_check_(config.exclusive || config.is_openviking_storage),
       hard_links_(config.probe_version ? std::make_unique<HardLinkCheck>(clock, config.probe_version) : nullptr),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       ages_(clock, *identity_, due_age_ns(config), config.exclusive),

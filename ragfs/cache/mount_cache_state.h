@@ -118,11 +118,11 @@ class MountCacheState {
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
     return ages_.is_recent(listed_at_ns) || ages_.relies_on_log(path, listed_at_ns);
   }
-  // True if a write may rely on a cached absence to know that its path is not a directory; see WriteHints.
-  bool writes_trust_absence() const { return writes_trust_absence_; }
+  // True if a write may rely on the cache to know that its path is not a directory; see WriteHints.
+  bool omits_directory_check() const { return omits_directory_check_; }
   // True if plain writes may get a condition (CachedTarget). The first such write probes the object store, which a
   // single command should not pay for unless it is expected to run beside RAGFS servers.
-  bool adds_write_conditions() const { return is_long_running_ || writes_trust_absence_; }
+  bool adds_write_conditions() const { return is_long_running_ || omits_directory_check_; }
   // A reader may share another caller's running backend read (single-flight) only if that read began less than this
   // long ago. INT64_MAX = no limit.
   int64_t max_flight_age_ns() const { return max_age_ns_; }
@@ -168,7 +168,7 @@ class MountCacheState {
   const bool cacheable_;
   const bool tracks_hot_keys_;
   const bool is_long_running_;
-  const bool writes_trust_absence_;
+  const bool omits_directory_check_;
   const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::probe_version
   const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;

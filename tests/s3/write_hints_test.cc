@@ -47,8 +47,8 @@ class S3WriteHints : public S3TwoNodes {
     return std::string((*counts)[0] > 0 ? "LIST " : "") + ((*counts)[1] > 0 ? "HEAD " : "");
   }
   // Runs each mutation that replaces or creates a file, and expects these checks.
-  void expect_checks(std::string_view of_replacement, std::string_view of_creation) {
-    const auto expect = [&](std::string_view expected, const auto& operation) {
+  void expect_checks(std::string_view expected) {
+    const auto expect = [&](const auto& operation) {
       list("/a/d");
       const std::string name = fmt::format("/a/d/new{}", ++names_);
       clock.advance_ms(age_ms);
@@ -56,15 +56,15 @@ class S3WriteHints : public S3TwoNodes {
     };
     const PathView file = P("/a/d/f");
     const auto put_file = [&](PathView path, WriteFlag flag) { return ours->write(ctx, path, "z", 0, flag); };
-    expect(of_replacement, [&](PathView) { return put_file(file, WriteFlag::create); });
-    expect(of_creation, [&](PathView path) { return put_file(path, WriteFlag::create); });
-    expect(of_creation, [&](PathView path) { return put_file(path, WriteFlag::create_new); });
-    expect(of_creation, [&](PathView path) { return ours->create(ctx, path); });
-    expect(of_creation, [&](PathView path) { return ours->copy(ctx, file, path); });
-    expect(of_creation, [&](PathView path) {
+    expect([&](PathView) { return put_file(file, WriteFlag::create); });
+    expect([&](PathView path) { return put_file(path, WriteFlag::create); });
+    expect([&](PathView path) { return put_file(path, WriteFlag::create_new); });
+    expect([&](PathView path) { return ours->create(ctx, path); });
+    expect([&](PathView path) { return ours->copy(ctx, file, path); });
+    expect([&](PathView path) {
       return ours->write_many(ctx, std::array{WriteItem{path, "1"}, WriteItem{file, "2"}}).front();
     });
-    expect(of_creation, [&](PathView path) {
+    expect([&](PathView path) {
       return ours->copy_many(ctx, std::array{CopyItem{file, path}, CopyItem{file, P("/a/d/first")}}).front();
     });
   }
@@ -84,9 +84,9 @@ class S3WriteHints : public S3TwoNodes {
 
 TEST_F(S3WriteHints, OpenVikingsStorageSendsNoChecksWithinTheBound) {
   warm_up();
-  expect_checks("", "");
+  expect_checks("");
   age_ms = kOldMs;
-  expect_checks("LIST HEAD ", "LIST HEAD ");
+  expect_checks("LIST HEAD ");
 }
 
 TEST_F(S3WriteHints, AnExclusiveMountSendsNoChecks) {
@@ -94,29 +94,29 @@ TEST_F(S3WriteHints, AnExclusiveMountSendsNoChecks) {
   mount.exclusive = true;
   ours = open_node();
   warm_up();
-  expect_checks("", "");
+  expect_checks("");
   age_ms = kOldMs;
-  expect_checks("", "");
+  expect_checks("");
 }
 
-TEST_F(S3WriteHints, OtherMountsKeepTheListingOfAnAbsentPath) {
+TEST_F(S3WriteHints, OtherMountsKeepTheListing) {
   mount.is_openviking_storage = false;
   ours = open_node();
   warm_up();
-  expect_checks("", "LIST ");
+  expect_checks("LIST ");
 }
 
 TEST_F(S3WriteHints, AnUpgradePeriodKeepsAllChecks) {
   warm_up();
   ours->coordinator().set_unwatched("test", Deadline::in_ms(900'000), StartupPhase::none);
-  expect_checks("LIST HEAD ", "LIST HEAD ");
+  expect_checks("LIST HEAD ");
 }
 
 TEST_F(S3WriteHints, ASharedMountKeepsAllChecks) {
   mount.use.shared = true;
   ours = open_node();
   warm_up();
-  expect_checks("LIST HEAD ", "LIST HEAD ");
+  expect_checks("LIST HEAD ");
 }
 
 TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {

@@ -37,7 +37,7 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   const bool is_file =
       listed.kind != FileKind::directory && (listed.kind == FileKind::file || (file && is_servable(file->validity)));
   hints_.is_absent = is_absent;
-  hints_.is_not_directory = is_file || (is_absent && mount.writes_trust_absence());
+  hints_.is_not_directory = (is_file || is_absent) && mount.omits_directory_check();
   hints_.has_parent =
       is_file || listed.has_parent || (!path.is_root() && is_servable(directories.expectation_of(path.parent())));
   old_listing_ = listed.old_listing;

@@ -5,8 +5,8 @@
 // given, so only the backend refuses a mutation. Hints come only from entries that may be served to a reader, and only
 // while MountCacheState::trusts_log() is true.
 //
-// An absent path counts as "not a directory" only in OpenViking's storage and in exclusive mounts. Elsewhere, another
-// program may well have created that directory, and the new file would hide its contents.
+// The hint that the path is no directory is given only in OpenViking's storage and in exclusive mounts. Elsewhere,
+// another program may well have created that directory, and the new file would hide its contents.
 //
 // Thread-safety: belongs to one thread.
 #pragma once

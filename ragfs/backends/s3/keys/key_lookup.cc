@@ -240,10 +240,12 @@ Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& c
   RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys, conflicts_of(ctx, path, NewEntry::file, hints));
   keys.push_back(key);
   std::vector<Result<S3Response>> responses = send_checks(bucket_, ctx, keys);
+  // The reply to a HEAD has no body, so leave it to the PUT to say why the store rejects a key.
+  const bool is_rejected = responses.back() && responses.back()->status == 400;
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses.back()));
   keys.pop_back();
   RAGFS_RETURN_IF_ERROR(first_conflict(path, keys, judge_conflicts(bucket_, ctx, keys, std::move(responses))));
-  if (is_denied(object)) return std::nullopt;
+  if (is_rejected || is_denied(object)) return std::nullopt;
   return object;
 }
 

@@ -54,7 +54,7 @@ class KeyLookup {
     return check_new(ctx, std::span(&path, 1), entry, std::span(&hints, 1)).front();
   }
   // Also sends a HEAD for `key`, the result of key_to_write(), in the same round trip. Returns nullopt if the object is
-  // missing or the HEAD is denied.
+  // missing or the HEAD is denied or rejected.
   Result<std::optional<ObjectMeta>> check_new_and_head(const Context& ctx, PathView path, const std::string& key,
                                                        CreationHints hints) const;
 
