@@ -217,7 +217,7 @@ def test_a_read_of_an_old_entry_sends_no_more_requests_than_upstream(minio):
 @pytest.mark.parametrize("mode", ["revalidate", "host"])
 def test_a_lock_does_not_recreate_a_directory_that_another_host_has_removed(minio, mode):
     tree = new_s3_tree(minio)
-    with Node(exclusive(tree)) as node:
+    with Node(tree) as node:
         for path in ("/local/d/p/f", "/local/d/other"):
             node.call("write", path, b"old")
         node.wait_for_hit("/local/d/other", b"old")
