@@ -35,21 +35,22 @@ Result<bool> EditGuard::has_hidden_change(PathView path, const ServedVersion& se
   const CachePath file = mount_.cache_path(path);
   // The previous holder of the lock may have written the file after find_served().
   if (file.make_current(Deadline::in_ms(kEditLookupTimeoutMs)) &&
-      file.check_entry(ObjectKind::file, served.stamp) == Validity::changed) {
+      ServedVersions::is_written_since(file, served.stamp)) {
     return false;
   }
-  RAGFS_ASSIGN_OR_RETURN(const bool is_current, backend_has_version(file, served.version_hash));
+  RAGFS_ASSIGN_OR_RETURN(const bool is_current, backend_has_content(file, served.version_hash));
   if (is_current && !served.has_predecessor) return false;
   mount_.served_versions()->forget(file);
   return true;
 }
 
-Result<bool> EditGuard::backend_has_version(const CachePath& file, uint64_t version_hash) const {
+Result<bool> EditGuard::backend_has_content(const CachePath& file, uint64_t version_hash) const {
   // If the cached entry still has the served version, revalidate that entry. The lock's holder would have to do that at
   // its first read or stat, so the comparison then costs no additional request.
   const std::optional<CacheHit> entry =
       reader_.peek(file, ObjectKind::file, Reach::provider, Deadline::in_ms(kEditLookupTimeoutMs));
-  if (entry && hash64(entry->envelope.info.version) == version_hash) {
+  const bool has_served_entry = entry && hash64(entry->envelope.info.version) == version_hash;
+  if (has_served_entry) {
     RAGFS_ASSIGN_OR_RETURN(const Revalidation revalidation, replies_.revalidate(Context(), file, *entry));
     if (revalidation == Revalidation::renewed) return true;
   }
@@ -58,9 +59,19 @@ Result<bool> EditGuard::backend_has_version(const CachePath& file, uint64_t vers
   Context uncached;
   uncached.bypass.cache = true;
   FlaggedResult<std::string> version = replies_.version(uncached, file);
-  if (version) return hash64(*version) == version_hash;
-  if (is_absence(version.error().code) || version.error().code == ErrorCode::is_a_directory) return false;
-  return std::unexpected(std::move(version.error()));
+  if (!version) {
+    if (is_absence(version.error().code) || version.error().code == ErrorCode::is_a_directory) return false;
+    return std::unexpected(std::move(version.error()));
+  }
+  if (hash64(*version) == version_hash) return true;
+  if (!has_served_entry || !entry->has_content()) return false;
+  // A file also gets a new version if the same content is uploaded again, or if only its attributes change. The edit
+  // then erases nothing. Reading one more byte shows whether the file has grown.
+  const std::string_view served = entry->envelope.payload;
+  const Result<Bytes> content = mount_.backend().read(uncached, file.path, 0, served.size() + 1);
+  if (!content || content->view() != served) return false;
+  mount_.served_versions()->forget(file);  // or the new version would count as a second one
+  return true;
 }
 
 }  // namespace ragfs

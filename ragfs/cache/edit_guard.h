@@ -23,15 +23,16 @@ class EditGuard {
       : mount_(mount), reader_(reader), replies_(replies) {}
 
   // Returns what the cache has served of the file in the last minute, unless RAGFS has written the file since. Call it
-  // before the lock is taken. The lock's mark in the log could otherwise hide the commit of another process's move.
+  // before the lock is taken, because the refusal of a concurrent edit erases the record.
   std::optional<ServedVersion> find_served(PathView path) const;
-  // Call this while the lock is held. Returns true if the backend's version differs from a served one. In that case,
+  // Call this while the lock is held. Returns true if the backend's file differs from a served version. In that case,
   // the cache forgets what it has served, and the next read returns the backend's content.
   // Errors: the backend's, if its reply says nothing about the file.
   Result<bool> has_hidden_change(PathView path, const ServedVersion& served) const;
 
  private:
-  Result<bool> backend_has_version(const CachePath& file, uint64_t version_hash) const;
+  // True if the file in the backend has the content that it had in this version.
+  Result<bool> backend_has_content(const CachePath& file, uint64_t version_hash) const;
 
   MountCacheState& mount_;
   CacheReader& reader_;

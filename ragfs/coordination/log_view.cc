@@ -118,6 +118,13 @@ bool LogView::shows_no_change(ObjectId object, Stamp stamp) const noexcept {
   return stamp.epoch == epoch_ && stamp.position >= std::max(last_gap_.load(), position_in(find_record(object)));
 }
 
+bool LogView::shows_commit(ObjectId object, Stamp stamp) const noexcept {
+  uint64_t record = find_record(object);
+  if ((record & kMarkFlag) != 0) record = marked_commits_[object % marked_commits_.size()].load();
+  return (record & kRecordTagMask) == record_tag(object) && position_in(record) > stamp.position &&
+         stamp.epoch == epoch_;
+}
+
 void LogView::reset(uint64_t epoch) {
   ++resets_;
   if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
@@ -126,6 +133,7 @@ void LogView::reset(uint64_t epoch) {
   }
   if (position() != 0) {
     for (LastChanges& changes : last_changes_) changes.previous = changes.latest = 0;
+    for (std::atomic<uint64_t>& commit : marked_commits_) commit = 0;
   }
   last_gap_ = kNoPosition;
   epoch_ = epoch;
@@ -212,7 +220,12 @@ void LogView::raise_record(ObjectId object, uint64_t position, uint64_t flags) {
   if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
     changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
   }
-  claim_record(object).store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
+  std::atomic<uint64_t>& record = claim_record(object);
+  // The comparison includes the mark flag, so it holds only for a commit of this object.
+  if (flags == kMarkFlag && (record & (kMarkFlag | kRecordTagMask)) == record_tag(object)) {
+    marked_commits_[object % marked_commits_.size()] = record.load();
+  }
+  record.store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
   uint64_t& highest = summaries_[object_kind(object)].highest_record;
   highest = std::max(highest, position);
 }

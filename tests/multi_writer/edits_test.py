@@ -212,11 +212,31 @@ def test_a_change_that_the_cache_has_not_hidden_refuses_nothing(other):
         other.write(NOTE, b"new")
         lock_as_an_edit(node)
 
+        node.wait_for_hit(NOTE, b"new")
+        time.sleep(1.1)  # the version of an S3 object has its time in seconds
+        other.write(NOTE, b"new")
+        lock_as_an_edit(node)
+
     with Node(other.tree, cache={"shared": True}) as node:
         for _ in range(3):
             assert node.content(NOTE) == b"new"
         other.write(NOTE, b"newer")
         lock_as_an_edit(node)
+
+
+@storages("s3", "sqlite")
+def test_a_replaced_directory_refuses_nothing_although_it_was_locked_since(other):
+    """The lock's mark replaces the commit of the move in the view of the log."""
+    with Node(other.tree) as node:
+        for is_read_again in (False, True):
+            serve_from_cache(node, b"old")
+            node.call("write", "/local/import/note.md", b"imported")
+            node.call("rm", "/local/notes", True)
+            node.call("mv", "/local/import", "/local/notes")
+            lock_and_release(node, "pathlock_acquire_tree", "/local/notes")
+            if is_read_again:
+                node.wait_for_hit(NOTE, b"imported")
+            lock_as_an_edit(node)
 
 
 def test_a_change_that_inotify_reports_refuses_nothing(tmp_path):

@@ -131,11 +131,21 @@ bool ServedVersions::may_have_evicted(const CachePath& file) const {
   return is_in_last_minute(table->set_of(id).evicted_tick, current_tick());
 }
 
+bool ServedVersions::is_written_since(const CachePath& file, Stamp stamp) {
+  const LogView& view = file.view();
+  if (view.shows_commit(file.backend->object_id(file.path, ObjectKind::file), stamp)) return true;
+  if (!view.subtrees_changed_since(stamp)) return false;
+  for (PathView above = file.path;; above = above.parent()) {
+    if (view.shows_commit(file.backend->object_id(above, ObjectKind::subtree), stamp)) return true;
+    if (above.is_root()) return false;
+  }
+}
+
 bool ServedVersions::is_outdated(const CachePath& file, Stamp stamp) const {
   // The watcher reports each change with a mark in the log, which makes the entry `unconfirmed`. On other mounts, a
   // mark says only that the cache doubts the entry, so the record must stay.
-  const Validity validity = file.check_entry(ObjectKind::file, stamp);
-  return validity == Validity::changed || (is_watched_ && validity == Validity::unconfirmed);
+  return is_written_since(file, stamp) ||
+         (is_watched_ && file.check_entry(ObjectKind::file, stamp) >= Validity::unconfirmed);
 }
 
 }  // namespace ragfs

@@ -46,6 +46,8 @@ class ServedVersions {
   bool may_have_evicted(const CachePath& file) const;
   // True if the view of the log shows that a record with `stamp` has ended.
   bool is_outdated(const CachePath& file, Stamp stamp) const;
+  // True if that view shows a mutation of the file, or of a subtree that contains it, after `stamp`.
+  static bool is_written_since(const CachePath& file, Stamp stamp);
 
  private:
   struct Record;
