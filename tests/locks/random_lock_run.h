@@ -165,7 +165,8 @@ class RandomLockRun {
   void use(const Held& held) {
     pass_up_to_ms(one_in(40) ? 12'000 : 200);  // the longer time includes a renewal in the background
     const std::string& file = any_of(files_);
-    if (find_cover(held->holding.locks, {file, false}) != nullptr) count("increments", world_.increment(held, file));
+    if (find_cover(deduplicated(held->holding.locks), {file, false}) != nullptr)
+      count("increments", world_.increment(held, file));
     if (held->automatic) return;
     if (one_in(5)) world_.renew(held);
     if (one_in(3)) use_nested(held);

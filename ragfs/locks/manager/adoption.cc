@@ -13,9 +13,7 @@ namespace {
 LockStore::Requests locks_of(const LockHandoff& handoff) {
   LockStore::Requests locks = handoff.covered;
   if (locks.empty()) {  // old OpenViking versions name only the lock files
-    for (const std::string& file : handoff.lock_paths) {
-      if (const auto lock = locked_by(normalized_lock_path(file), {})) locks.push_back(*lock);
-    }
+    for (const auto& [file, lock] : locks_by_file(handoff)) locks.push_back(lock);
   }
   std::erase_if(locks, [](const LockRequest& lock) { return !PathView::is_normal(lock.path); });
   return locks;

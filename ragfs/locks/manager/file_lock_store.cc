@@ -501,22 +501,21 @@ bool FileLockStore::has_dead_holder(const std::string& file, const LockToken& to
 }
 
 Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const LockHandoff& handoff,
-                                                                      const std::string& lock_path) const {
+                                                                      const std::string& lock_path,
+                                                                      LockRequest request) const {
   const std::string name = normalized_lock_path(lock_path);
-  auto request = locked_by(name, handoff.covered);
-  if (!request) return std::nullopt;
   const auto primary = io_.read(name);
   RAGFS_RETURN_IF_ERROR(primary);
   if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
   // Reject a handed-off lock set that claims a subtree if its token locks only the path. Old OpenViking versions leave
-  // `covered` empty and so claim no kind of lock; they get the token's kind (see locked_by()).
-  if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
+  // `covered` empty and so claim no kind of lock; they get the token's kind (locks_by_file()).
+  if (request.tree && !(*primary)->tree && !handoff.covered.empty()) {
     return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
   }
-  request->tree = request->tree && (*primary)->tree;
-  request->lock_path = lock_path;
-  RAGFS_ASSIGN_OR_RETURN(const auto targets, planner_.targets_of(*request));
-  Offer offer{.request = *std::move(request)};
+  request.tree = request.tree && (*primary)->tree;
+  request.lock_path = lock_path;
+  RAGFS_ASSIGN_OR_RETURN(const auto targets, planner_.targets_of(request));
+  Offer offer{.request = std::move(request)};
   for (const LockTarget& target : targets) {
     RAGFS_ASSIGN_OR_RETURN(const auto token, target.file == name ? primary : io_.read(target.file));
     if (!token || !is_adoptable(target.file, *token, handoff.owner_id)) return std::nullopt;
@@ -548,8 +547,11 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
   // Read all tokens before taking over any. Otherwise, if one token cannot be taken over, each retry of this call would
   // rewrite the other tokens and so keep them from expiring.
   std::map<std::string, Offer> offers;
+  const std::map<std::string, LockRequest> locks = locks_by_file(handoff);
   for (const std::string& lock_path : handoff.lock_paths) {
-    RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path));
+    const auto lock = locks.find(normalized_lock_path(lock_path));
+    if (lock == locks.end()) return std::nullopt;
+    RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path, lock->second));
     if (!offer) return std::nullopt;
     offers.emplace(lock_path, std::move(*offer));
   }

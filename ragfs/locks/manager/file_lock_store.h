@@ -218,7 +218,8 @@ class FileLockStore final : public LockStore {
   bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
   // Reads the tokens of one lock of a handed-off lock set. `lock_path` names that lock's file. Returns nothing if the
   // lock cannot be taken over.
-  Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
+  Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path,
+                                          LockRequest request) const;
   // Takes over the lock files of `offer` by replacing their tokens, and adds them to Offer::adopted. Returns `lost` if
   // a token has changed since read_offer() read it.
   Result<LockStatus> accept(Offer& offer, const std::string& owner);

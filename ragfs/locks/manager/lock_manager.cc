@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "ragfs/base/backoff.h"
@@ -33,6 +34,14 @@ LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
   LockSetRef ref{.lease_ref = std::string(lease_ref), .owner_id = owner, .covered = requests};
   for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
   return ref;
+}
+
+// Compares in any order. std::is_permutation() would take quadratic time.
+bool has_lock_paths(const std::vector<LockRequest>& requests, const std::vector<std::string>& lock_paths) {
+  if (requests.size() != lock_paths.size()) return false;
+  std::multiset<std::string_view> held;
+  for (const LockRequest& request : requests) held.insert(request.lock_path);
+  return held == std::multiset<std::string_view>(lock_paths.begin(), lock_paths.end());
 }
 
 std::unexpected<Error> lock_set_error(std::string text) {
@@ -135,9 +144,13 @@ LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, 
                                       std::vector<std::string> adoptions) {
   LockSetRef ref = borrowed_ref(random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
+  std::vector<LockRequest> sorted = requests;
+  sort_locks(sorted);  // for find_cover(); a handoff may list the locks in any order
   const MutexLock lock(mutex_);
-  lock_sets_[ref.lease_ref] = {
-      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adoptions = std::move(adoptions)};
+  lock_sets_[ref.lease_ref] = {.owner_id = owner,
+                               .ownership_ref = ref.ownership_ref,
+                               .requests = std::move(sorted),
+                               .adoptions = std::move(adoptions)};
   return ref;
 }
 
@@ -359,6 +372,7 @@ Result<void> LockManager::release(std::string_view lease_ref, std::string_view o
 
 Result<void> LockManager::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
                                            const std::vector<std::string>& lock_paths) {
+  const std::set<std::string_view> names(lock_paths.begin(), lock_paths.end());
   std::string owner;
   std::vector<LockRequest> selected;
   {
@@ -366,7 +380,7 @@ Result<void> LockManager::release_selected(std::string_view lease_ref, std::stri
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
     owner = lock_set->owner_id;
     std::erase_if(lock_set->requests, [&](const LockRequest& request) {
-      const bool named = std::ranges::find(lock_paths, request.lock_path) != lock_paths.end();
+      const bool named = names.contains(request.lock_path);
       if (named) selected.push_back(request);
       return named;
     });
@@ -426,8 +440,7 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
 
 Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
   const auto matches = [&](const LockSet& lock_set) {
-    return lock_set.owner_id == handoff.owner_id &&
-           std::ranges::is_permutation(lock_set.requests, handoff.lock_paths, {}, &LockRequest::lock_path);
+    return lock_set.owner_id == handoff.owner_id && has_lock_paths(lock_set.requests, handoff.lock_paths);
   };
   auto at = lock_sets_.find(handoff.lease_ref);
   if (at != lock_sets_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");

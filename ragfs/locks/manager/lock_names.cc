@@ -73,14 +73,22 @@ std::string guess_locked_path(std::string_view file) {
   return fmt::format("{}/{}", file.substr(0, slash), name.substr(0, name.rfind('.')));
 }
 
-std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
-  std::vector<LockRequest> candidates = covered;
-  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
-  for (const LockRequest& candidate : candidates) {
-    if (!PathView::is_normal(candidate.path)) continue;
-    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
+std::map<std::string, LockRequest> locks_by_file(const LockHandoff& handoff) {
+  std::map<std::string, LockRequest> locks;
+  for (const LockRequest& lock : handoff.covered) {
+    if (!PathView::is_normal(lock.path)) continue;
+    locks.emplace(directory_lock_path(lock.path), lock);
+    locks.emplace(sidecar_lock_path(lock.path), lock);
   }
-  return std::nullopt;
+  if (!handoff.covered.empty()) return locks;
+  for (const std::string& lock_path : handoff.lock_paths) {
+    const std::string file = normalized_lock_path(lock_path);
+    const std::string path = guess_locked_path(file);
+    if (!PathView::is_normal(path)) continue;
+    if (file == directory_lock_path(path) || file == sidecar_lock_path(path))
+      locks.emplace(file, LockRequest{path, true, {}});
+  }
+  return locks;
 }
 
 std::string normalized_lock_path(const std::string& lock_path) {

@@ -5,6 +5,7 @@
 // Thread-safety: pure functions.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -28,10 +29,10 @@ std::string lock_set_file_path(std::string_view path, bool is_dir);
 // truncated the file name, so callers must verify it.
 std::string guess_locked_path(std::string_view file);
 
-// Returns the lock that the lock file `file` stands for in a handoff, which passes a lock set to a new holder. It is
+// Returns the lock that each possible lock file stands for in a handoff, which passes a lock set to a new holder. It is
 // normally an element of `covered`, the handoff's list of locks. Old OpenViking versions send an empty list. The path
 // is then derived from the file name, and a tree lock is assumed until FileLockStore::read_offer() has read the token.
-std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered);
+std::map<std::string, LockRequest> locks_by_file(const LockHandoff& handoff);
 
 // Removes the extra leading slash that OpenViking's own module puts before some lock files in the root directory.
 std::string normalized_lock_path(const std::string& lock_path);

@@ -103,10 +103,11 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   LockOutcome found = run_until_conflict(steps.size(), threads, [&](size_t i) { return steps[i](); });
   if (!is_free(found)) return found;
 
+  const std::set<std::string_view> searched(trees.begin(), trees.end());
   std::vector<std::string> other_trees;
   for (LockRequest& request : requests) {
     if (parents[parent_of_locked(request.path)]) request.hints.has_parent = true;
-    if (request.tree && request.hints.is_directory == true && std::ranges::count(trees, request.path) == 0) {
+    if (request.tree && request.hints.is_directory == true && !searched.contains(request.path)) {
       other_trees.push_back(request.path);
     }
   }

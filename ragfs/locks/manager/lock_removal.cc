@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
@@ -87,12 +88,13 @@ bool FileLockStore::Removal::remove_lock_files() {
   const auto names = store_->io_.list(dir_);
   if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
   RAGFS_PAUSE_POINT("lock_files.listed");
+  std::map<std::string_view, FilePtr> held;
+  for (const FilePtr& file : files_) held.emplace(file->name, file);
   std::vector<FilePtr> own;
   for (const std::string& name : *names) {
     const std::string file = fmt::format("{}/{}", dir_, name);
-    const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
-    if (at != files_.end()) {
-      own.push_back(*at);
+    if (const auto at = held.find(file); at != held.end()) {
+      own.push_back(at->second);
     } else if (!store_->search_.remove_if_stale(file)) {
       return false;
     }

@@ -5,6 +5,13 @@
 #include <algorithm>
 
 namespace ragfs {
+namespace {
+
+bool is_ordered_before(std::string_view a, std::string_view b) {
+  return a.size() != b.size() ? a.size() < b.size() : a < b;
+}
+
+}  // namespace
 
 Error lock_timeout_error(int64_t timeout_ms) {
   return {ErrorCode::lock_conflict, fmt::format("lock acquire timed out after {}ms", timeout_ms)};
@@ -19,27 +26,33 @@ std::string_view parent_of_locked(std::string_view path) {
   return path.substr(0, std::max<size_t>(path.rfind('/'), 1));
 }
 
-std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
+void sort_locks(std::vector<LockRequest>& requests) {
   std::ranges::sort(requests, [](const LockRequest& a, const LockRequest& b) {
-    if (a.path.size() != b.path.size()) return a.path.size() < b.path.size();
-    return a.path != b.path ? a.path < b.path : a.tree > b.tree;
+    return a.path != b.path ? is_ordered_before(a.path, b.path) : a.tree > b.tree;
   });
+}
+
+std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
+  sort_locks(requests);
   const auto same = std::ranges::unique(requests, {}, &LockRequest::path);
   requests.erase(same.begin(), same.end());
   return requests;
 }
 
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request) {
-  const auto at = std::ranges::find_if(held, [&](const LockRequest& lock) {
-    if (lock.tree) return lock.path == request.path || is_descendant(request.path, lock.path);
-    return !request.tree && lock.path == request.path;
-  });
-  return at == held.end() ? nullptr : &*at;
+  const LockRequest* cover = nullptr;
+  for (std::string_view path = request.path;; path = parent_of_locked(path)) {
+    const auto at = std::ranges::lower_bound(held, path, is_ordered_before, &LockRequest::path);
+    const bool is_held = at != held.end() && at->path == path;
+    if (is_held && (at->tree || (!request.tree && path == request.path))) cover = &*at;
+    if (path.size() <= 1 || !path.starts_with('/')) return cover;
+  }
 }
 
 Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held) {
+  const std::vector<LockRequest> sorted = deduplicated(held);
   for (const LockRequest& claimed : handoff.covered) {
-    if (find_cover(held, claimed) != nullptr) continue;
+    if (find_cover(sorted, claimed) != nullptr) continue;
     return fail(ErrorCode::invalid_argument, fmt::format("the handoff's locks do not cover '{}'", claimed.path));
   }
   return {};

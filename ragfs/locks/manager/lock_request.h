@@ -73,11 +73,14 @@ Error lock_timeout_error(int64_t timeout_ms);
 bool is_descendant(std::string_view path, std::string_view dir);
 // Returns the parent of the normalized `path`, or "/" for "/".
 std::string_view parent_of_locked(std::string_view path);
-// Keeps one request per path, preferring a tree lock, and sorts by path length and then by path. Every caller thus
-// gets the same order, with ancestors before their descendants.
+// Sorts by path length and then by path, with a tree lock before an exact one. Every caller thus gets the same order,
+// with ancestors before their descendants.
+void sort_locks(std::vector<LockRequest>& requests);
+// Sorts the requests, and keeps one per path, preferring a tree lock.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
-// Returns the element of `held` that covers `request`, or nullptr. A tree lock covers every request at or below its
-// path. An exact lock covers only an exact request for the same path.
+// Returns the outermost element of `held` that covers `request`, or nullptr. `held` must be in the order of
+// sort_locks(). A tree lock covers every request at or below its path. An exact lock covers only an exact request for
+// the same path.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
 // Checks that the locks `held` cover every lock that a handed-off lock set claims to have (`handoff.covered`).
 // Errors: invalid_argument if they do not.

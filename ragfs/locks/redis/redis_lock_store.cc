@@ -25,8 +25,10 @@ constexpr size_t kMaxRenewalBatch = 512;
 // KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
 // Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one, or by the
 // time of the new tokens in microseconds.
-// The first loop looks for a conflict at each path, above it and, for a tree lock, below it. A malformed token is a
-// conflict and is never removed. The second loop writes the tokens; an existing token keeps its suffix and kind T.
+// The loop after the functions looks for a conflict at each path, above it and, for a tree lock, below it. A malformed
+// token is a conflict and is never removed. The last loop writes the tokens; an existing token keeps its suffix and
+// kind T.
+// tokens_below() reads each hash once for all tree locks, because Redis serves no other client while a script runs.
 // Every mode reports conflicts:
 // - "acquire" removes the stale tokens that would conflict, and takes the locks if no conflict remains;
 // - "check" removes these stale tokens too, but takes no lock;
@@ -43,11 +45,28 @@ local function held_by_another(key, path, token, trees_only)
   if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and kind == 'E') then return false end
   if holder and ns / 1e9 < oldest and ARGV[3] ~= 'query_all' then
     if ARGV[3] == 'query' then return false end
-    redis.call('HDEL', key, path)
-    removed = removed + 1
+    removed = removed + redis.call('HDEL', key, path)
     return false
   end
   return true
+end
+local below, scanned = {}, {}
+for i = 2, #KEYS do
+  below[KEYS[i]] = below[KEYS[i]] or {}
+  if ARGV[2 * i + 1] == 'T' then below[KEYS[i]][ARGV[2 * i]] = {} end
+end
+local function tokens_below(key, path)
+  if not scanned[key] then
+    scanned[key] = true
+    local all = redis.call('HGETALL', key)
+    for j = 1, #all, 2 do
+      for slash in string.gmatch(all[j], '()/') do
+        local tokens = below[key][string.sub(all[j], 1, slash - 1)]
+        if tokens then tokens[#tokens + 1] = {all[j], all[j + 1]} end
+      end
+    end
+  end
+  return below[key][path]
 end
 for i = 2, #KEYS do
   local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
@@ -62,10 +81,8 @@ for i = 2, #KEYS do
     end
   end
   if kind == 'T' then
-    local all = redis.call('HGETALL', key)
-    for j = 1, #all, 2 do
-      local below = string.sub(all[j], 1, #path + 1) == path .. '/'
-      if below and held_by_another(key, all[j], all[j + 1], false) then return {removed, all[j], all[j + 1]} end
+    for _, entry in ipairs(tokens_below(key, path)) do
+      if held_by_another(key, entry[1], entry[2], false) then return {removed, entry[1], entry[2]} end
     end
   end
 end
