@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cctype>
 #include <filesystem>
+#include <map>
 
 #include "ragfs/config/storage_location.h"
 
@@ -41,36 +42,79 @@ std::string occupied_location(MountConfig storage) {
   return (real.has_filename() ? real : real.parent_path()).string();
 }
 
-}  // namespace
-
-Result<void> check_backup(const MountConfig& mount, const MountConfig& backup, std::span<const MountConfig> mounts) {
-  const auto reject = [&](std::string_view problem) {
-    return fail(ErrorCode::config, fmt::format("backup '{}' {}", backup.name, problem));
-  };
+// Returns "" if the name and the type are valid. `names` are those of all backups of the mount.
+std::string problem_of_settings(const MountConfig& mount, const MountConfig& backup,
+                                const std::map<std::string_view, size_t>& names) {
   if (backup.name.find_first_not_of(' ') == std::string::npos || backup.name == "primary" ||
-      std::ranges::count(mount.backups, backup.name, &MountConfig::name) > 1) {
-    return reject("needs a unique name that is neither empty nor 'primary'");
+      names.at(backup.name) > 1) {
+    return "needs a unique name that is neither empty nor 'primary'";
   }
   for (const std::string& type : {mount.type, backup.type}) {
     if (type == "queuefs" || type == "serverinfofs" || type == "kvfs") {
-      return reject(fmt::format("cannot be copied from or to {}; use localfs, s3fs, sqlfs or memfs", type));
+      return fmt::format("cannot be copied from or to {}; use localfs, s3fs, sqlfs or memfs", type);
     }
   }
   if (backup.type == "sqlfs" && backup.sql.backend == "sqlite" && backup.sql.db_path.empty()) {
-    return reject("has no db_path, so its copy would be lost at exit; set an SQLite file");
+    return "has no db_path, so its copy would be lost at exit; set an SQLite file";
   }
-  const std::string location = occupied_location(backup);
-  const auto overlaps = [&](const MountConfig& other) {
-    if (&other == &backup || location.empty()) return false;
-    const std::string other_location = occupied_location(other);
-    return location == other_location || locations_overlap(location, other_location);
+  return "";
+}
+
+// The storage of all mounts and backups.
+class OccupiedStorage {
+ public:
+  explicit OccupiedStorage(std::span<const MountConfig> mounts) {
+    for (const MountConfig& mount : mounts) {
+      add(mount, mount);
+      for (const MountConfig& backup : mount.backups) add(mount, backup);
+    }
+  }
+
+  // Returns "" if `backup` overlaps nothing.
+  std::string problem_of(const MountConfig& backup) const {
+    const size_t own = numbers_.at(&backup);
+    std::optional<size_t> other = index_.find_equal(users_[own].location, own);
+    if (!other) other = index_.find_overlap(users_[own].location);
+    if (!other) return "";
+    return fmt::format("overlaps {} of the mount {}; choose a separate directory, prefix or database",
+                       users_[*other].is_backup ? "another backup" : "the storage", users_[*other].mount->path);
+  }
+
+ private:
+  struct User {
+    const MountConfig* mount;
+    bool is_backup;
+    std::string location;
   };
-  for (const MountConfig& other : mounts) {
-    if (!overlaps(other) && std::ranges::none_of(other.backups, overlaps)) continue;
-    return reject(fmt::format("overlaps {} of the mount {}; choose a separate directory, prefix or database",
-                              overlaps(other) ? "the storage" : "another backup", other.path));
+
+  void add(const MountConfig& mount, const MountConfig& storage) {
+    numbers_[&storage] = users_.size();
+    users_.push_back({&mount, &storage != &mount, occupied_location(storage)});
+    index_.add(users_.back().location, users_.size() - 1);
   }
-  return {};
+
+  std::vector<User> users_;
+  std::map<const MountConfig*, size_t> numbers_;  // indexes of users_
+  LocationIndex index_;
+};
+
+}  // namespace
+
+std::vector<InvalidBackup> check_backups(std::span<const MountConfig> mounts) {
+  if (std::ranges::all_of(mounts, [](const MountConfig& mount) { return mount.backups.empty(); })) return {};
+  const OccupiedStorage occupied(mounts);
+  std::vector<InvalidBackup> problems;
+  for (size_t i = 0; i < mounts.size(); ++i) {
+    const std::vector<MountConfig>& backups = mounts[i].backups;
+    std::map<std::string_view, size_t> names;
+    for (const MountConfig& backup : backups) ++names[backup.name];
+    for (size_t j = 0; j < backups.size(); ++j) {
+      std::string problem = problem_of_settings(mounts[i], backups[j], names);
+      if (problem.empty()) problem = occupied.problem_of(backups[j]);
+      if (!problem.empty()) problems.push_back({i, j, fmt::format("backup '{}' {}", backups[j].name, problem)});
+    }
+  }
+  return problems;
 }
 
 }  // namespace ragfs

@@ -4,6 +4,8 @@
 #pragma once
 
 #include <span>
+#include <string>
+#include <vector>
 
 #include "ragfs/config.h"
 
@@ -11,8 +13,14 @@ namespace ragfs {
 
 inline constexpr int64_t kMaxTrashDays = 3'650;
 
-// Checks the name and type of `backup`, and that its storage overlaps neither that of `mounts` nor that of their other
-// backups. `backup` must be an element of mount.backups, and `mount` one of `mounts`. Errors: config.
-Result<void> check_backup(const MountConfig& mount, const MountConfig& backup, std::span<const MountConfig> mounts);
+struct InvalidBackup {
+  size_t mount = 0;   // an index of the mounts
+  size_t backup = 0;  // an index of that mount's backups
+  std::string message;
+};
+
+// Checks the name and type of each backup, and that its storage overlaps neither that of `mounts` nor that of their
+// other backups.
+std::vector<InvalidBackup> check_backups(std::span<const MountConfig> mounts);
 
 }  // namespace ragfs

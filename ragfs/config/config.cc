@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <set>
 #include <string_view>
 
 #include "ragfs/backend.h"
@@ -94,33 +95,37 @@ class Validator {
                   "is empty; add at least one mount, such as [{path: /, type: localfs, local_dir: ./data}]. "
                   "For the files of OpenViking, use --config ov.conf");
     }
-    std::vector<std::string> locations;
+    std::set<std::string> paths;
+    std::set<std::pair<size_t, size_t>> reported_backups;  // so that one mistake is not reported twice
+    LocationIndex locations;
     for (size_t i = 0; i < config_.mounts.size(); ++i) {
       const MountConfig& mount = config_.mounts[i];
       const std::string field = fmt::format("{}[{}]", kMountsKey, i);
-      locations.push_back(storage_location(mount));
       const auto path = Path::parse(mount.path);
       if (!path) {
         add_problem(field + ".path", path.error().message);
         continue;
       }
-      for (size_t j = 0; j < i; ++j) {
-        const auto other = Path::parse(config_.mounts[j].path);
-        if (other && *other == *path) add_problem(field + ".path", fmt::format("{} is mounted twice", path->text()));
-        if (!locations_overlap(locations[i], locations[j])) continue;
+      if (!paths.insert(path->text()).second) {
+        add_problem(field + ".path", fmt::format("{} is mounted twice", path->text()));
+      }
+      const std::string location = storage_location(mount);
+      if (const std::optional<size_t> other = locations.find_overlap(location)) {
         add_problem(field,
                     fmt::format("the storage of {} overlaps that of {}; mount only the outer directory or prefix",
-                                mount.path, config_.mounts[j].path));
+                                mount.path, config_.mounts[*other].path));
       }
+      locations.add(location, i);
       check_storage(mount, field);
       for (size_t j = 0; j < mount.backups.size(); ++j) {
-        const std::string backup_field = fmt::format("{}.backups[{}]", field, j);
         const size_t problems_before = problems_.size();
-        check_storage(mount.backups[j], backup_field);
-        if (problems_.size() > problems_before) continue;
-        const Result<void> valid = check_backup(mount, mount.backups[j], config_.mounts);
-        if (!valid) add_problem(backup_field, valid.error().message);
+        check_storage(mount.backups[j], fmt::format("{}.backups[{}]", field, j));
+        if (problems_.size() > problems_before) reported_backups.emplace(i, j);
       }
+    }
+    for (const InvalidBackup& problem : check_backups(config_.mounts)) {
+      if (reported_backups.contains({problem.mount, problem.backup})) continue;
+      add_problem(fmt::format("{}[{}].backups[{}]", kMountsKey, problem.mount, problem.backup), problem.message);
     }
   }
 

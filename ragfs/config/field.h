@@ -19,6 +19,8 @@ namespace ragfs {
 
 inline constexpr double kTiB = 1ULL << 40;
 
+inline constexpr size_t kMaxListedSections = 4096;  // the mounts of a configuration, or the backups of a mount
+
 enum class FieldKind : uint8_t {
   boolean,           // bool
   optional_boolean,  // std::optional<bool>

@@ -31,10 +31,10 @@ std::string quote_text(const std::string& text) {
 // Appends `section` to `out`. `prefix` is the section's path followed by a dot. `starts_list_item` puts "- " before the
 // first key.
 void append_yaml(const Section& section, const void* owner, const std::string& prefix,
-                 const std::vector<std::string>& omitted, int indent, bool starts_list_item, std::string& out) {
+                 const std::set<std::string>& omitted, int indent, bool starts_list_item, std::string& out) {
   for (const Field& field : section.fields) {
     const std::string path = prefix + field.name;
-    if (std::ranges::count(omitted, path) > 0) continue;
+    if (omitted.contains(path)) continue;
     std::string indentation(static_cast<size_t>(indent), ' ');
     if (starts_list_item) indentation.replace(indentation.size() - 2, 2, "- ");
     starts_list_item = false;

@@ -59,7 +59,9 @@ Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::strin
   bool is_too_deep = false;
   const auto record_line = [&](int depth, nlohmann::json::parse_event_t event, nlohmann::json& name) {
     is_too_deep = is_too_deep || depth > kMaxConfigDepth;
-    if (event != nlohmann::json::parse_event_t::key || is_too_deep) return true;
+    using Event = nlohmann::json::parse_event_t;
+    // This pass discards all values. With a callback, the library searches an array again after each of its objects.
+    if (event != Event::key || is_too_deep) return event == Event::object_start || event == Event::array_start;
     for (const auto end = static_cast<size_t>(input.tellg()); position < end; ++position) {
       if (expanded[position] == '\n') ++line;
     }
@@ -71,6 +73,7 @@ Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::strin
   };
   try {
     document.root_ = nlohmann::json::parse(input, record_line);
+    if (!is_too_deep) document.root_ = nlohmann::json::parse(expanded);
   } catch (const nlohmann::json::parse_error& error) {
     return syntax_error(expanded, file, error);
   } catch (const nlohmann::json::exception&) {

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <map>
 #include <optional>
 #include <sstream>
 
@@ -19,25 +20,27 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxNodes = 100'000;
+constexpr size_t kMaxExpandedBytes = 16 << 20;  // Each alias copies the keys and values of its anchor.
 
 struct Converter {
   std::string_view file;
   size_t nodes = 0;
+  size_t text_bytes = 0;
 
   std::unexpected<Error> error(const YAML::Mark& mark, std::string_view message) const {
     return fail(ErrorCode::config, fmt::format("{}:{}:{}: {}", file, mark.line + 1, mark.column + 1, message));
   }
 
   Result<Node> convert_map(const YAML::Node& from, Node node, int depth) {
+    std::map<std::string, int> lines;
     for (const auto& pair : from) {
       if (!pair.first.IsScalar()) return error(pair.first.Mark(), "a key must be a scalar");
       NodeEntry entry{pair.first.Scalar(), pair.first.Mark().line + 1, {}};
-      for (const NodeEntry& earlier : node.entries) {
-        if (earlier.key == entry.key) {
-          return error(pair.first.Mark(),
-                       fmt::format("duplicate key \"{}\" (first on line {})", entry.key, earlier.line));
-        }
+      if (const auto [earlier, is_new] = lines.emplace(entry.key, entry.line); !is_new) {
+        return error(pair.first.Mark(),
+                     fmt::format("duplicate key \"{}\" (first on line {})", entry.key, earlier->second));
       }
+      text_bytes += entry.key.size();
       RAGFS_ASSIGN_OR_RETURN(auto value, convert(pair.second, depth + 1));
       entry.value = std::move(value);
       if (entry.value.line == 0) entry.value.line = entry.line;
@@ -48,6 +51,10 @@ struct Converter {
 
   Result<Node> convert(const YAML::Node& from, int depth) {
     if (++nodes > kMaxNodes) return error(from.Mark(), fmt::format("more than {} values", kMaxNodes));
+    if (from.IsScalar()) text_bytes += from.Scalar().size();
+    if (text_bytes > kMaxExpandedBytes) {
+      return error(from.Mark(), fmt::format("the aliases expand to more than {} bytes", kMaxExpandedBytes));
+    }
     if (depth > kMaxConfigDepth) {
       return error(from.Mark(), fmt::format("nested deeper than {} levels", kMaxConfigDepth));
     }

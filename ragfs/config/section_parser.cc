@@ -172,6 +172,7 @@ const Field* find_field(const Section& section, std::string_view name) {
 
 void report_unknown_key(const Section& section, const NodeEntry& entry, const std::string& key_path,
                         ParseReport& report) {
+  if (report.errors.size() >= kMaxReportedProblems) return;  // saves the search for a similar key
   for (const auto& [name, reason] : section.rejected_keys) {
     if (name == entry.key) return report.add_error(entry.line, key_path, reason);
   }
@@ -190,6 +191,10 @@ void parse_list_of_sections(const Field& field, const Node& node, const std::str
   if (node.kind != Node::Kind::sequence) {
     return report.add_error(node.line, path,
                             fmt::format("{} is not allowed; a list of sections is expected", describe_kind(node)));
+  }
+  if (node.items.size() > kMaxListedSections) {
+    return report.add_error(node.line, path,
+                            fmt::format("has {} entries; the limit is {}", node.items.size(), kMaxListedSections));
   }
   for (size_t i = 0; i < node.items.size(); ++i) {
     const std::string key_path = fmt::format("{}[{}]", path, i);

@@ -4,7 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <map>
+#include <set>
 
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
@@ -233,21 +233,26 @@ class UnusedKeyRules {
   std::vector<UnusedKeyRule> rules_;
 };
 
-bool is_in_section(std::string_view path, std::string_view section) {
-  return path.starts_with(section) && (path.size() == section.size() || path[section.size()] == '.');
+// Removes the key `path`, or all keys of the section `path`. Returns true if there were any.
+bool erase_keys(std::set<std::string>& keys, const std::string& path) {
+  const size_t before = keys.size();
+  keys.erase(path);
+  keys.erase(keys.lower_bound(path + '.'), keys.lower_bound(path + '/'));  // '/' is the character after '.'
+  return keys.size() < before;
 }
 
 // Returns the paths of the keys whose values differ from the defaults.
-std::vector<std::string> changed_keys(const Config& config) {
+std::set<std::string> changed_keys(const Config& config) {
   Config defaults;
   for (const MountConfig& mount : config.mounts) defaults.mounts.emplace_back().backups.resize(mount.backups.size());
-  std::map<std::string, std::string> values;
-  visit_fields(config_section(), &defaults, "", [&](const std::string& path, const Field& field, const void* owner) {
-    values[path] = field_value_text(field, owner);
+  std::vector<std::string> values;  // Both configurations have the same keys, which are visited in the same order.
+  visit_fields(config_section(), &defaults, "", [&](const std::string&, const Field& field, const void* owner) {
+    values.push_back(field_value_text(field, owner));
   });
-  std::vector<std::string> changed;
+  std::set<std::string> changed;
+  size_t position = 0;
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
-    if (values[path] != field_value_text(field, owner)) changed.push_back(path);
+    if (values.at(position++) != field_value_text(field, owner)) changed.insert(path);
   });
   return changed;
 }
@@ -255,16 +260,17 @@ std::vector<std::string> changed_keys(const Config& config) {
 }  // namespace
 
 std::vector<UnusedKey> find_unused_keys(const Config& config) {
-  std::vector<std::string> changed = changed_keys(config);
+  std::set<std::string> changed = changed_keys(config);
+  std::set<std::string> reported;
   std::vector<UnusedKey> unused;
   for (const UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
     // The keys that this rule covers are removed from `changed`, so that later rules do not report them again.
-    const bool is_changed = std::erase_if(changed, [&](const auto& key) { return is_in_section(key, rule.path); }) > 0;
+    const bool is_changed = erase_keys(changed, rule.path);
     const bool is_mentioned = rule.kind == RuleKind::if_mentioned && config.places.contains(rule.path);
     // If the configuration was read from a file (`source`), report only the keys in that file (`places`). Other changed
     // values come from OpenViking (overlay.h).
     if (!config.source.empty() && !config.places.contains(rule.path)) continue;
-    if ((!is_changed && !is_mentioned) || std::ranges::count(unused, rule.path, &UnusedKey::path) > 0) continue;
+    if ((!is_changed && !is_mentioned) || !reported.insert(rule.path).second) continue;
     unused.push_back({rule.path,
                       fmt::format("{}: has no effect {}, or remove it", config.place(rule.path), rule.reason),
                       rule.kind == RuleKind::disabled});
@@ -281,10 +287,10 @@ Result<void> reject_unused_keys(const Config& config) {
   return fail(ErrorCode::config, fmt::format("{}", fmt::join(errors, "\n")));
 }
 
-std::vector<std::string> inapplicable_keys(const Config& config) {
-  std::vector<std::string> paths;
+std::set<std::string> inapplicable_keys(const Config& config) {
+  std::set<std::string> paths;
   for (UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
-    if (rule.kind == RuleKind::if_mentioned) paths.push_back(std::move(rule.path));
+    if (rule.kind == RuleKind::if_mentioned) paths.insert(std::move(rule.path));
   }
   return paths;
 }

@@ -3,6 +3,7 @@
 // Thread safety: pure functions.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -26,6 +27,6 @@ Result<void> reject_unused_keys(const Config& config);
 // Most keys without an effect are reported as unused only if their value differs from the default. Returns the paths of
 // the exceptions, whose presence alone suggests that a feature is in use, such as the section of another provider.
 // config_as_yaml() omits them, so that its output can be loaded again.
-std::vector<std::string> inapplicable_keys(const Config& config);
+std::set<std::string> inapplicable_keys(const Config& config);
 
 }  // namespace ragfs

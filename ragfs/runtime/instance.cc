@@ -5,11 +5,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/exhaustion.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/config/backup_rules.h"
+#include "ragfs/config/field.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/encryption/encrypted_file_system.h"
@@ -28,6 +30,8 @@
 
 namespace ragfs {
 namespace {
+
+static_assert(kMaxListedSections == MountTable::kMaxMounts);
 
 std::unexpected<Error> mount_error(const std::string& subject, const Error& error) {
   if (error.code == ErrorCode::mount_point_exists) return std::unexpected(error);
@@ -113,10 +117,10 @@ Result<void> Instance::open_upstream_cache(const CacheConfig& provider) {
 }
 
 Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount) const {
-  for (const MountConfig& backup : mount.backups) {
-    RAGFS_RETURN_IF_ERROR(check_backup(mount, backup, {&mount, 1}));
+  if (const std::vector<InvalidBackup> problems = check_backups({&mount, 1}); !problems.empty()) {
+    return fail(ErrorCode::config, problems.front().message);
   }
-  return ragfs::open_backend(mount, config_.cache, redis_);
+  return catch_exhaustion([&] { return ragfs::open_backend(mount, config_.cache, redis_); });
 }
 
 Result<OpenedMount> Instance::open_mount(MountConfig mount) const {
@@ -180,7 +184,7 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
     mount.writer_lock =
         std::make_shared<SoleWriterLock>(host_tree_of(mount.config, *mount.backend), detail_of(mount.config));
   }
-  return cache()->wrap(mount, warnings);
+  return catch_exhaustion([&] { return cache()->wrap(mount, warnings); });
 }
 
 Result<void> Instance::publish(const OpenedMount& mount) {

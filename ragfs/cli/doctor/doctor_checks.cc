@@ -43,7 +43,7 @@ std::string caching_text(const CacheReport& cache, const MountStatus& mount) {
   return fmt::format("cached, coordination mode {}", mode_name(found->coordination->mode));
 }
 
-Finding check_mount(Instance& instance, const MountStatus& mount) {
+Finding check_mount(Instance& instance, const CacheReport& cache, const MountStatus& mount) {
   const std::string subject = "mount " + mount.path;
   const auto path = Path::parse(mount.path);
   if (!path) return failure_finding(subject, path.error());
@@ -56,12 +56,11 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
   if (mount.storage.probe_checks_writes) {
     const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
-    if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), {}));
+    if (!probed) return finding_of(mount_health(mount, cache, probed.error(), {}));
   }
-  return {subject,
-          fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
-                      format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
-                      caching_text(instance.cache_report(), mount))};
+  return {subject, fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ",
+                               mount.detail, format_duration(elapsed_ns),
+                               format_quantity(entries->size(), "entry", "entries"), caching_text(cache, mount))};
 }
 
 Finding check_mirror(Mirror& mirror) {
@@ -245,7 +244,8 @@ void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings)
 }
 
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
-  for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
+  const CacheReport cache = instance.cache_report();  // only once, because it covers all mounts
+  for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, cache, mount));
   for (const auto& mirror : instance.mirrors()) findings.push_back(check_mirror(*mirror));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <filesystem>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -80,7 +81,9 @@ Result<void> check_cache_not_served(const CacheConfig& cache, const MountConfig&
 }
 
 Result<void> check_secrets_not_served(const Config& config) {
+  std::set<std::string> checked = {""};  // Most keys are unset, and many mounts may share one file.
   for (const auto& [role, file] : files_with_secrets(config)) {
+    if (!checked.insert(file).second) continue;
     // A client cannot read through a symlink that leaves the mount, but it can replace the link.
     const std::string parent = std::filesystem::path(file).parent_path();
     for (const MountConfig& mount : config.mounts) {
