@@ -39,6 +39,8 @@ endif()
 # Libraries are few and large, because each one spends several seconds on the same standard templates.
 ragfs_library(base ragfs/base PROFILE hot
               DEPS PkgConfig::FMT PkgConfig::JSON PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
+# This library uses only a macro of ICU, so it does not link with it.
+target_include_directories(ragfs_base SYSTEM PRIVATE $<TARGET_PROPERTY:PkgConfig::ICU,INTERFACE_INCLUDE_DIRECTORIES>)
 ragfs_library(fs "ragfs/fs;ragfs/fs/search" PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::ICU PkgConfig::OPENSSL)
 ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)

@@ -9,6 +9,7 @@
 
 #include "python/bind.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/terminal_text.h"
 #include "ragfs/mirror/mirror.h"
 
 namespace ragfs::python {
@@ -24,7 +25,7 @@ void announce(const std::string& line) {
   if (!py::bool_(call_python(logger.attr("hasHandlers")))) return;
   if (!py::bool_(call_python(logger.attr("isEnabledFor"), logging.attr("WARNING")))) return;
   const py::object record = call_python(logger.attr("makeRecord"), logger.attr("name"), logging.attr("INFO"), "", 0,
-                                        line, py::tuple(), py::none());
+                                        escape_controls(line), py::tuple(), py::none());
   call_python(logger.attr("handle"), record);
 }
 

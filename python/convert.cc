@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 #include "openviking/client/error_text.h"
 #include "python/gil.h"
+#include "ragfs/base/terminal_text.h"
 
 namespace ragfs::python {
 namespace {
@@ -162,7 +163,7 @@ std::vector<std::string> texts_of(py::handle object, const char* argument) {
 }
 
 void warn_ignored(std::string_view argument) {
-  const std::string text = fmt::format("ragfs_python: {} has no effect and is ignored", argument);
+  const std::string text = fmt::format("ragfs_python: {} has no effect and is ignored", escape_controls(argument));
   if (PyErr_WarnEx(PyExc_RuntimeWarning, text.c_str(), 1) != 0) throw py::error_already_set();
 }
 

@@ -8,6 +8,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/terminal_text.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -18,19 +19,6 @@ constexpr std::string_view kLevelNames[] = {"debug", "info", "warn", "error", "o
 constexpr int64_t kNsPerSecond = 1'000'000'000;
 
 int64_t current_second() { return Clock::system().monotonic_ns() / kNsPerSecond + 1; }
-
-std::string printable(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (byte < 0x20 || byte == 0x7f) {
-      out += fmt::format("\\x{:02x}", byte);
-    } else {
-      out += c;
-    }
-  }
-  return out;
-}
 
 std::string json_string(const std::string& text) {
   return nlohmann::json(text).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
@@ -92,7 +80,7 @@ void Log::write(LogLevel level, std::string_view line) noexcept {
   if (!out->writer->enabled(level)) return;
   try {
     const std::string_view name = kLevelNames[static_cast<size_t>(level)];
-    const std::string message = printable(line);
+    const std::string message = escape_controls(line);
     out->writer->write(level,
                        out->is_json ? json_members(name, message) : fmt::format("{} {}{}", name, out->prefix, message));
   } catch (...) {

@@ -10,11 +10,16 @@
 namespace ragfs {
 namespace {
 
-std::thread named_thread(const char* name, std::function<void()> work) {
+std::thread named_thread(const char* name, std::function<void()> work) try {
   return std::thread([name, work = std::move(work)] {
     (void)::pthread_setname_np(::pthread_self(), name);
     work();
   });
+} catch (const std::system_error& error) {
+  throw std::system_error(
+      error.code(),
+      fmt::format("cannot start the thread {}; raise the limit on threads (ulimit -u) or on address space (ulimit -v)",
+                  name));
 }
 
 }  // namespace
@@ -24,8 +29,7 @@ Result<void> Thread::start(const char* name, std::function<void()> work) {
     *this = Thread(name, std::move(work));
     return {};
   } catch (const std::system_error& error) {
-    return fail(ErrorCode::io,
-                fmt::format("cannot start the thread {}: {}; raise the limit on threads", name, error.what()));
+    return fail(ErrorCode::io, error.what());
   }
 }
 

@@ -9,6 +9,7 @@
 #include <csignal>
 #include <functional>
 
+#include "ragfs/base/exhaustion.h"
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands/commands.h"
@@ -18,6 +19,7 @@
 #include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/terminate.h"
 #include "ragfs/config/section_parser.h"
 
 namespace ragfs::cli {
@@ -490,6 +492,7 @@ std::vector<CommandDescription> describe_commands() {
 
 int run_program(int argc, char** argv) {
   std::signal(SIGPIPE, SIG_IGN);  // Console handles EPIPE
+  report_exhaustion_at_terminate();
   Console console(1, 2);
   ExitCode code = ExitCode::io;
   try {
@@ -498,7 +501,7 @@ int run_program(int argc, char** argv) {
     erase_passwords(argc, argv);
     code = run_command_line(session, translate_fstab_arguments(std::move(arguments)));
   } catch (const std::bad_alloc&) {
-    code = console.report("start", ErrorCode::full, "not enough memory");
+    code = console.report("start", Error{ErrorCode::full, std::string(kOutOfMemoryMessage), ENOMEM});
   } catch (const std::exception& e) {
     code = console.report("start", ErrorCode::internal, e.what());
   }

@@ -14,7 +14,7 @@
 #include <sys/mman.h>
 
 #include <algorithm>
-#include <cstdlib>
+#include <new>
 #include <utility>
 
 #include "ragfs/base/check.h"
@@ -53,7 +53,7 @@ size_t header_index(ObjectId object) { return word_index(object, 0); }
 // Anonymous pages use no memory until they are written.
 std::atomic<uint64_t>* map_record_table() {
   void* const table = ::mmap(nullptr, kRecordTableBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (table == MAP_FAILED) std::abort();  // out of memory
+  if (table == MAP_FAILED) throw std::bad_alloc();
   ::madvise(table, kRecordTableBytes, MADV_NOHUGEPAGE);
   return static_cast<std::atomic<uint64_t>*>(table);
 }

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 #include <sys/mman.h>
 
-#include <cstdlib>
+#include <new>
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -55,7 +55,7 @@ class PrivateRingLog final : public InvalidationLog {
     // Use mmap(), whose pages are zero and use no memory until they are written. The allocator would touch every page
     // to zero it.
     void* const memory = ::mmap(nullptr, sizeof(Ring), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (memory == MAP_FAILED) std::abort();  // out of memory
+    if (memory == MAP_FAILED) throw std::bad_alloc();
     ring_ = static_cast<Ring*>(memory);
     ring_->head.store(1);
   }

@@ -12,6 +12,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/file_size_limit.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/search/line_search.h"
@@ -468,6 +469,10 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
   }
   Context uncached = ctx;
   uncached.bypass.cache = true;  // a copy of an outdated entry would last
+  if (const FileSystemTraits& limits = target->file_system->traits(); limits.max_file_bytes && !traits.is_control()) {
+    const Result<FileInfo> info = stat(uncached, from);
+    if (info && !info->is_dir()) RAGFS_RETURN_IF_ERROR(check_file_size(limits, info->size));
+  }
   return FileSystem::copy(uncached, from, to);
 }
 

@@ -9,6 +9,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/file_size_limit.h"
 
 namespace ragfs {
 namespace {
@@ -126,7 +127,7 @@ Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, co
 }
 
 SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
-    : Backend(database->traits()), database_(std::move(database)), clock_(clock), max_file_bytes_(max_file_bytes) {
+    : Backend(database->traits()), database_(std::move(database)), clock_(clock) {
   traits_.type = "sqlfs";
   traits_.directories = DirectoryModel::records;
   traits_.max_file_bytes = max_file_bytes;
@@ -206,11 +207,7 @@ std::vector<Result<Bytes>> SqlBackend::read_many(const Context& ctx, std::span<c
   });
 }
 
-Result<void> SqlBackend::check_size(uint64_t size) const {
-  if (size <= max_file_bytes_) return {};
-  return fail(ErrorCode::invalid_operation,
-              fmt::format("file size exceeds maximum limit of {}MB (got {} bytes)", max_file_bytes_ >> 20, size));
-}
+Result<void> SqlBackend::check_size(uint64_t size) const { return check_file_size(traits_, size); }
 
 Result<void> SqlBackend::check_range(PathView path, uint64_t offset, uint64_t size) const {
   if (size == 0) return {};

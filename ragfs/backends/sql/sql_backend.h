@@ -72,7 +72,6 @@ class SqlBackend final : public Backend {
 
   const std::unique_ptr<SqlDatabase> database_;
   const Clock& clock_;
-  const uint64_t max_file_bytes_;
   EpochRow epoch_row_{*database_};
 };
 

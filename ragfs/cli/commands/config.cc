@@ -13,6 +13,7 @@
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/options/url.h"
+#include "ragfs/cli/output/text.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
@@ -102,7 +103,9 @@ ExitCode run_config_show(Session& session) {
   if (!config) return session.console().report("config show", config.error());
   hide_secret_values(config->cache.mooncake.environment);
   hide_secret_values(config->cache.yuanrong.environment);
-  session.console().out(session.console().json() ? config_as_json(*config) : config_as_yaml(*config));
+  Console& console = session.console();
+  console.out(console.json() ? config_as_json(*config)
+                             : escape_lines(escape_controls_in_json(config_as_yaml(*config))));
   return ExitCode::ok;
 }
 

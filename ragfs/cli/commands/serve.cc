@@ -105,7 +105,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
     console.print_json({{"url", (*server)->url()}});
   } else {
     const std::string_view mode = config.server.read_only ? " read-only" : "";
-    console.line(fmt::format("serving {}{} at {}", session.source(), mode, (*server)->url()));
+    console.line(fmt::format("serving {}{} at {}", console.name(session.source()), mode, (*server)->url()));
   }
   // Flush standard output now, so that a parent process can read the URL while the server runs.
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;

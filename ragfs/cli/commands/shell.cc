@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 #include <iostream>
+#include <memory>
 #include <string>
 
 #include "ragfs/base/result_macros.h"
@@ -15,6 +16,7 @@
 namespace ragfs::cli {
 namespace {
 
+constexpr std::streamsize kMaxShellLineBytes = 16 << 20;
 constexpr std::string_view kWordSeparators = " \t\r";
 
 char take_char(std::string_view& rest) {
@@ -90,11 +92,15 @@ ExitCode run_line(Session& session, const std::vector<std::string>& words) {
 ExitCode run_input_lines(Session& session, bool prompt) {
   Console& console = session.console();
   ExitCode code = ExitCode::ok;
-  std::string line;
+  const auto line = std::make_unique_for_overwrite<char[]>(kMaxShellLineBytes + 1);
   for (;;) {
     if (prompt) console.err("ragfs> ");
-    if (!std::getline(std::cin, line)) break;
-    const auto words = split_words(line);
+    if (!std::cin.getline(line.get(), kMaxShellLineBytes + 1)) {
+      if (std::cin.eof() || std::cin.bad()) break;
+      return console.report("shell", ErrorCode::too_large, "a line is longer than 16 MiB; use `write --from FILE`");
+    }
+    // The count includes the line break, which only the last line can lack.
+    const auto words = split_words({line.get(), static_cast<size_t>(std::cin.gcount()) - (std::cin.eof() ? 0 : 1)});
     if (!words) {
       code = first_failure(code, console.report("shell", words.error()));
       continue;

@@ -22,6 +22,7 @@
 #include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/file_size_limit.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
@@ -125,6 +126,7 @@ class Importer final : public Copier {
     RAGFS_ASSIGN_OR_RETURN(const DataSource source, host_.open_source(file.from));
     if (is_finished(file, source)) return CopiedFile{.skipped = true};
     const Result<Mount> mount = instance_.table().mount_of(file.to);
+    if (mount) RAGFS_RETURN_IF_ERROR(check_file_size(mount->file_system->traits(), source.size));
     if (mount && !mount->file_system->traits().costs.streams_writes && source.size > kMaxWholeFileBytes) {
       return fail(ErrorCode::too_large,
                   fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",

@@ -4,9 +4,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <functional>
 #include <nlohmann/json.hpp>
+#include <optional>
 
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/result_macros.h"
@@ -26,11 +29,27 @@ constexpr uint64_t kMaxInputBytes = 2ULL << 30;
 // Any other input is streamed above this size.
 constexpr uint64_t kMaxUnstreamedBytes = 16 << 20;
 
+// What the file that is to be written can take.
+struct WriteTarget {
+  bool may_stream = false;                 // the input may be a source() instead of text()
+  std::optional<uint64_t> max_file_bytes;  // of the mount
+  // Fails if the write is certain to fail for its path. It costs a request, so it is called only for a large input.
+  std::function<Result<void>()> check_path;
+};
+
+Result<void> check_writable_path(FileSystem& fs, Context context, PathView path, const WriteOptions& options) {
+  context.bypass.cache = true;
+  const Result<FileInfo> info = fs.stat(context, path);
+  if (info && options.create_new) return fail_at(ErrorCode::already_exists, path);
+  if (info && info->is_dir()) return fail_at(ErrorCode::is_a_directory, path);
+  if (!info && info.error().code == ErrorCode::mount_point_not_found) return std::unexpected(info.error());
+  return {};  // The write itself reports any other error.
+}
+
 // The content to write. All of it is available before the write begins, so a slow pipe holds no lock.
 class WriteInput {
  public:
-  // `may_stream`: the result may be a source() instead of text().
-  Result<void> load(const WriteOptions& options, bool in_shell, bool may_stream) {
+  Result<void> load(const WriteOptions& options, bool in_shell, const WriteTarget& target) {
     if (options.text) {
       text_ = *options.text;
       return {};
@@ -43,9 +62,12 @@ class WriteInput {
     } else if (in_shell) {
       return fail(ErrorCode::invalid_argument, "TEXT or --from FILE is required inside `ragfs shell`");
     }
-    const bool is_large_file = ::fstat(fd_, &status_) == 0 && S_ISREG(status_.st_mode) &&
-                               static_cast<uint64_t>(status_.st_size) > kMaxUnstreamedBytes;
-    if (!may_stream || !is_large_file || ::lseek(fd_, 0, SEEK_CUR) != 0) return read_all(may_stream);
+    if (::fstat(fd_, &status_) != 0 || !S_ISREG(status_.st_mode)) return read_all(target);
+    const off_t position = std::max<off_t>(::lseek(fd_, 0, SEEK_CUR), 0);
+    const auto bytes = static_cast<uint64_t>(std::max<off_t>(status_.st_size - position, 0));
+    RAGFS_RETURN_IF_ERROR(check_input_size(target, bytes));
+    if (!target.may_stream) text_.reserve(bytes);  // growing would need up to three times as much
+    if (!target.may_stream || bytes <= kMaxUnstreamedBytes || position != 0) return read_all(target);
     ::lseek(fd_, 0, SEEK_END);  // as if it had been read
     source_ = {static_cast<uint64_t>(status_.st_size),
                [this](uint64_t offset, uint64_t size) { return read_unchanged(offset, size); }};
@@ -62,21 +84,33 @@ class WriteInput {
     return fail(ErrorCode::io, fmt::format("{}: {}", name_, std::strerror(error_number)), error_number);
   }
 
-  Result<void> read_all(bool may_stream) {
+  Result<void> check_input_size(const WriteTarget& target, uint64_t bytes) const {
+    if (target.max_file_bytes && bytes > *target.max_file_bytes) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: input is larger than {}, the mount's max_file_bytes",
+                                                            name_, format_bytes(*target.max_file_bytes)));
+    }
+    if (target.may_stream || bytes <= kMaxInputBytes) return {};
+    return fail(ErrorCode::too_large,
+                fmt::format("{}: input is larger than {}; write it in parts, or as a whole file to an unencrypted "
+                            "localfs or s3fs mount",
+                            name_, format_bytes(kMaxInputBytes)));
+  }
+
+  Result<void> read_all(const WriteTarget& target) {
     std::string buffer(1 << 20, '\0');
-    for (;;) {
+    for (uint64_t total = 0;;) {
       const ssize_t n = ::read(fd_, buffer.data(), buffer.size());
       if (n < 0 && errno == EINTR) continue;
       if (n < 0) return input_error(errno);
       if (n == 0) break;
+      const bool was_small = total <= kMaxUnstreamedBytes;
+      total += static_cast<uint64_t>(n);
+      RAGFS_RETURN_IF_ERROR(check_input_size(target, total));
+      if (was_small && total > kMaxUnstreamedBytes) RAGFS_RETURN_IF_ERROR(target.check_path());
       text_.append(buffer.data(), static_cast<size_t>(n));
-      if (may_stream && (spool_.size() > 0 || text_.size() > kMaxUnstreamedBytes)) {
+      if (target.may_stream && (spool_.size() > 0 || text_.size() > kMaxUnstreamedBytes)) {
         RAGFS_RETURN_IF_ERROR(spool_.append(text_));
         text_.clear();
-      }
-      if (text_.size() > kMaxInputBytes) {
-        return fail(ErrorCode::too_large,
-                    fmt::format("{}: input is larger than {}", name_, format_bytes(kMaxInputBytes)));
       }
     }
     if (spool_.size() > 0) source_ = source_of(spool_);
@@ -143,10 +177,13 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
   }
   return with_path(session, "write", options.path, [&](Instance& instance, const Context&, PathView path) {
     const Result<Mount> mount = instance.table().mount_of(path);
-    const bool may_stream =
-        mount && mount->file_system->traits().costs.streams_writes && !options.append && !options.offset;
+    const FileSystemTraits traits = mount ? mount->file_system->traits() : FileSystemTraits();
+    const WriteTarget target{
+        .may_stream = traits.costs.streams_writes && !options.append && !options.offset,
+        .max_file_bytes = traits.max_file_bytes,
+        .check_path = [&] { return check_writable_path(instance.fs(), session.context(), path, options); }};
     WriteInput input;
-    if (const Result<void> loaded = input.load(options, session.in_shell(), may_stream); !loaded) {
+    if (const Result<void> loaded = input.load(options, session.in_shell(), target); !loaded) {
       return console.report("write", loaded.error());
     }
     const StopSignals signals;  // only now, because the wait for standard input leaves nothing to clean up

@@ -57,12 +57,12 @@ void print_finding(Console& console, const Finding& finding) {
   if (finding.is_warning) mark = "warn";
   if (!finding.passed()) mark = console.styled(Style::bad, "FAIL");
   // The detail has one line per problem.
-  std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
+  std::string prefix = fmt::format("{}  {}: ", mark, escape_for_terminal(finding.subject));
   for (const std::string_view line : split_text(finding.detail, '\n')) {
     console.line(prefix + escape_for_terminal(line));
     prefix = "      ";
   }
-  if (!finding.hint.empty()) console.line("      " + finding.hint);
+  if (!finding.hint.empty()) console.line("      " + escape_lines(finding.hint));
   console.flush();
 }
 

@@ -76,7 +76,11 @@ void write_json_text(Json json, const TextSink& sink) {
 }
 
 Console::Console(int out_fd, int err_fd)
-    : out_fd_(out_fd), err_fd_(err_fd), out_terminal_(is_terminal(out_fd)), err_terminal_(is_terminal(err_fd)) {}
+    : out_fd_(out_fd),
+      err_fd_(err_fd),
+      escapes_names_(::isatty(out_fd) != 0),
+      out_terminal_(is_terminal(out_fd)),
+      err_terminal_(is_terminal(err_fd)) {}
 
 Console::~Console() { flush(); }
 
@@ -86,6 +90,11 @@ bool Console::use_color(bool terminal) const {
 }
 
 void Console::out(std::string_view text) {
+  if (json_ && escapes_names_) return write_out(escape_controls_in_json(text));
+  write_out(text);
+}
+
+void Console::write_out(std::string_view text) {
   if (out_errno_ != 0) return;
   if (text.size() >= kBufferBytes) {
     flush();
@@ -115,7 +124,7 @@ void Console::err(std::string_view text) {
 }
 
 std::string Console::name(std::string_view bytes) const {
-  return out_terminal_ ? escape_for_terminal(bytes) : std::string(bytes);
+  return escapes_names_ ? escape_for_terminal(bytes) : std::string(bytes);
 }
 
 std::string Console::styled(Style style, std::string_view text) const {
@@ -128,6 +137,7 @@ ExitCode Console::report(std::string_view command, const Error& error) {
   if (error.effect == Effect::unknown) {
     return report(command, error, "check the path before you repeat the command; `doctor` tests every mount");
   }
+  if (error.sys_errno == ENOMEM) return report(command, error, /*hint=*/"");  // no mount is full
   if (error.sys_errno == EUSERS) return report(command, error, /*hint=*/"");  // see SoleWriterLock
   return report(command, error, hint_for(error.code));
 }
@@ -145,7 +155,7 @@ ExitCode Console::report(std::string_view command, const Error& error, std::stri
     if (error.effect != Effect::none) json["effect"] = effect_name(error.effect);
     if (!hint.empty()) json["hint"] = hint;
     json["exit_code"] = static_cast<int>(code);
-    err(json_text({{"error", std::move(json)}}) + "\n");
+    err(escape_controls_in_json(json_text({{"error", std::move(json)}})) + "\n");
     return code;
   }
   const bool color = use_color(err_terminal_);
@@ -158,7 +168,7 @@ ExitCode Console::report(std::string_view command, const Error& error, std::stri
     text += fmt::format("{}ragfs: {}{}: {}\n", color ? ansi_code(Style::bad) : "", command, color ? "\x1b[0m" : "",
                         escape_for_terminal(message_line));
   }
-  if (!hint.empty()) text += fmt::format("  {}\n", hint);
+  if (!hint.empty()) text += fmt::format("  {}\n", escape_lines(hint));
   err(text);
   return code;
 }

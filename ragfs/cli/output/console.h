@@ -68,9 +68,11 @@ class Console {
 
  private:
   bool use_color(bool terminal) const;
+  void write_out(std::string_view text);
 
   const int out_fd_;
   const int err_fd_;
+  const bool escapes_names_;  // unlike out_terminal_, also true with TERM=dumb
   const bool out_terminal_;
   const bool err_terminal_;
   bool json_ = false;

@@ -9,31 +9,14 @@
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::cli {
-namespace {
 
-// Control characters, zero-width characters, line separators, bidirectional formatting and the byte order mark.
-bool is_unsafe_on_terminal(uint32_t code) {
-  return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
-         (code >= 0x2028 && code <= 0x202E) || (code >= 0x2066 && code <= 0x2069) || code == 0xFEFF;
-}
-
-}  // namespace
-
-std::string escape_for_terminal(std::string_view name) {
-  bool clean = true;
+std::string escape_lines(std::string_view text) {
   std::string out;
-  for (std::string_view rest = name; !rest.empty();) {
-    const std::string_view from = rest;
-    const char32_t code = take_code_point(rest);
-    const std::string_view bytes = from.substr(0, from.size() - rest.size());
-    if (code > kMaxCodePoint || is_unsafe_on_terminal(code)) {  // above kMaxCodePoint: an invalid UTF-8 byte
-      clean = false;
-      for (const char byte : bytes) out += fmt::format("\\x{:02x}", static_cast<unsigned char>(byte));
-    } else {
-      out += code == '\\' ? std::string_view("\\\\") : bytes;
-    }
+  for (size_t end = text.find('\n'); end != std::string_view::npos; end = text.find('\n')) {
+    out += escape_controls(text.substr(0, end)) + '\n';
+    text.remove_prefix(end + 1);
   }
-  return clean ? std::string(name) : out;
+  return out + escape_controls(text);
 }
 
 std::string replace_invalid_bytes(std::string_view text) {

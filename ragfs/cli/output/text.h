@@ -7,13 +7,13 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/terminal_text.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs::cli {
 
-// Replaces invalid UTF-8, C0 and C1 control characters, and invisible or bidirectional formatting characters with \xNN.
-// If anything was replaced, also doubles each backslash so that the result is unambiguous.
-std::string escape_for_terminal(std::string_view name);
+// Like escape_controls(), but keeps the line breaks.
+std::string escape_lines(std::string_view text);
 
 // Replaces each byte that is not part of a valid UTF-8 sequence with U+FFFD.
 std::string replace_invalid_bytes(std::string_view text);

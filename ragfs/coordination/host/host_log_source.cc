@@ -6,8 +6,10 @@
 #include <algorithm>
 #include <fstream>
 
+#include "ragfs/base/exhaustion.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/ring_log.h"
 
 namespace ragfs {
@@ -51,27 +53,32 @@ class HostLogSource final : public LogSource {
 
   Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline) override {
     if (grant_.log == nullptr || grant_.log->is_replaced()) {
-      join(false);
+      RAGFS_RETURN_IF_ERROR(join(false));
     } else if (need == LogNeed::write && failed == grant_.epoch) {
       // A writer has failed to use the ring, so replace the ring. A reader's failure is not enough: a reader waits only
       // briefly for the ring's lock, which does not show that the lock's holder is stopped.
-      join(true);
+      RAGFS_RETURN_IF_ERROR(join(true));
     }
     return grant_;
   }
 
  private:
-  void join(bool replace) {
+  Result<void> join(bool replace) {
     Result<std::shared_ptr<InvalidationLog>> ring = open_ring(tree_.ring_directory, tree_.tree_hash, replace, clock_);
-    if (ring && grant_.log != nullptr && (*ring)->id() == grant_.log->id()) return;
+    if (ring && grant_.log != nullptr && (*ring)->id() == grant_.log->id()) return {};
+    const auto open_fallback = [&]() -> Result<std::shared_ptr<InvalidationLog>> {
+      return std::make_shared<FallbackRing>(tree_, clock_);
+    };
+    RAGFS_ASSIGN_OR_RETURN(auto log, ring ? ring : catch_exhaustion(open_fallback));
     grant_.mode = CoordinationMode::host;
-    grant_.log = ring ? std::move(*ring) : std::make_shared<FallbackRing>(tree_, clock_);
+    grant_.log = std::move(log);
     const uint64_t hash = hash64(grant_.log->id());
     grant_.epoch = std::max<uint64_t>(hash, 1);
     // The tag tells the other processes on this host which log this process uses. Set its lowest bit, because the tag 0
     // means a process that uses Redis or no log.
     const uint32_t tag = static_cast<uint32_t>(hash >> 32) | 1;
     grant_.presence = make_presence(tree_, tag, ring ? "" : ring.error().message);
+    return {};
   }
 
   const HostTree tree_;

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "ragfs/backend.h"
+#include "ragfs/base/exhaustion.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/config/field_text.h"
@@ -159,7 +160,7 @@ Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, s
   auto cache = std::make_shared<ProcessCache>(Private());
   cache->registry_key_ = key;
   cache->log_ = std::move(log);
-  const Result<void> opened = cache->open(config, warnings);
+  const Result<void> opened = catch_exhaustion([&] { return cache->open(config, warnings); });
   MutexLock lock(registry.mutex);
   registry.changed.notify_all();
   if (!opened) {
@@ -175,7 +176,7 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
   Config with_state = config;
   CacheConfig& cache = with_state.cache;
   cache.state_dir = state_dir_;  // a provider with disks records their mount points there (mount_check.h)
-  auto provider = open_instance_provider(with_state, log_);
+  auto provider = catch_exhaustion([&] { return open_instance_provider(with_state, log_); });
   if (!provider) {
     const Error& error = provider.error();
     // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.

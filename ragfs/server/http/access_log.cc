@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "ragfs/base/terminal_text.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/server/routes/reply.h"
@@ -71,7 +72,7 @@ void AccessLog::add(const AccessEntry& entry) {
     // Strings are quoted as in JSON, so a path cannot forge a field or a line.
     for (const auto& field : fields.items()) line += fmt::format(" {}={}", field.key(), dump(field.value()));
   }
-  out.writer->write(LogLevel::info, line);
+  out.writer->write(LogLevel::info, escape_controls_in_json(line));
 }
 
 void AccessLog::flush() {

@@ -1,6 +1,7 @@
 #include "ragfs/store/disk/aligned_buffer.h"
 
 #include <cstdlib>
+#include <new>
 #include <utility>
 
 namespace ragfs {
@@ -19,7 +20,7 @@ void AlignedBuffer::Free::operator()(char* block) const noexcept { std::free(blo
 AlignedBuffer::AlignedBuffer(size_t bytes, size_t alignment)
     : block_(static_cast<char*>(std::aligned_alloc(alignment, round_up(bytes == 0 ? 1 : bytes, kBlockBytes)))),
       capacity_(round_up(bytes == 0 ? 1 : bytes, kBlockBytes)) {
-  if (block_ == nullptr) std::abort();  // out of memory is fatal, as with operator new
+  if (block_ == nullptr) throw std::bad_alloc();
 }
 
 Bytes AlignedBuffer::take(size_t offset, size_t size) && {

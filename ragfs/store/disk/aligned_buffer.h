@@ -18,6 +18,7 @@ class AlignedBuffer {
  public:
   // Rounds `bytes` up to whole blocks and leaves the contents uninitialized. `alignment` is a power of two. Direct I/O
   // needs the default alignment. A buffered read can use a smaller alignment, which makes the allocation cheaper.
+  // Throws std::bad_alloc.
   explicit AlignedBuffer(size_t bytes, size_t alignment = kBlockBytes);
 
   char* data() noexcept { return block_.get(); }

@@ -7,9 +7,11 @@
 #pragma once
 
 #include <algorithm>
+#include <cerrno>
 #include <cstring>
 #include <deque>
 #include <memory>
+#include <new>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -36,6 +38,7 @@ class DataWriter {
   int append(std::string_view bytes) {
     while (!bytes.empty()) {
       if (filling_ == nullptr) filling_ = acquire_buffer();
+      if (filling_ == nullptr) return -ENOMEM;
       const size_t part = std::min(bytes.size(), kChunkBytes - filled_);
       std::memcpy(filling_->data() + filled_, bytes.data(), part);
       filled_ += part;
@@ -72,16 +75,20 @@ class DataWriter {
     size_t bytes = 0;
   };
 
-  std::unique_ptr<AlignedBuffer> acquire_buffer() {
+  // Returns nullptr if memory has run out.
+  std::unique_ptr<AlignedBuffer> acquire_buffer() try {
     if (allocated_ < kMaxChunks) {
+      auto buffer = std::make_unique<AlignedBuffer>(kChunkBytes);
       ++allocated_;
-      return std::make_unique<AlignedBuffer>(kChunkBytes);
+      return buffer;
     }
     const MutexLock lock(mutex_);
     while (free_buffers_.empty()) changed_.wait_until(mutex_, Deadline::never());
     std::unique_ptr<AlignedBuffer> chunk = std::move(free_buffers_.back());
     free_buffers_.pop_back();
     return chunk;
+  } catch (const std::bad_alloc&) {
+    return nullptr;
   }
   // Queues the current chunk for the background thread.
   int submit() {

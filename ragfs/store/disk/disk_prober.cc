@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <new>
 
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
@@ -19,7 +20,7 @@ constexpr uint32_t kBadReadsBeforeProbe = 8;
 constexpr int kProbeAttempts = 3;
 constexpr int64_t kProbeIntervalNs = int64_t{10} * 1'000'000'000;
 
-int probe_once(DiskIo& io, bool direct_io) {
+int probe_once(DiskIo& io, bool direct_io) try {
   AlignedBuffer out(kProbeBytes), in(kProbeBytes);
   // Use new random data each time, so that data left on the disk by an earlier probe cannot pass the comparison.
   const uint64_t seed = random_u64();
@@ -42,6 +43,8 @@ int probe_once(DiskIo& io, bool direct_io) {
   fd.close();
   io.unlink(kProbeFileName);
   return result;
+} catch (const std::bad_alloc&) {
+  return -ENOMEM;
 }
 
 }  // namespace

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstddef>
+#include <new>
 #include <string>
 #include <utility>
 
@@ -63,7 +64,7 @@ void DiskReader::stop() {
   while (reap() > 0) sleep_until(Deadline::in_ms(kReapIntervalMs));
 }
 
-std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Deadline deadline) {
+std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Deadline deadline) try {
   if (!status_.usable()) return miss(DiskCounter::reads_skipped);
   const std::optional<DiskIndexEntry> entry = index_.find(hash);
   if (!entry) return miss(DiskCounter::misses);
@@ -102,6 +103,8 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
     case ReadPool::Outcome::stopped: return miss(DiskCounter::reads_skipped);
   }
   return validate(*request, key);
+} catch (const std::bad_alloc&) {
+  return miss(DiskCounter::reads_shed);
 }
 
 bool DiskReader::stalled() {

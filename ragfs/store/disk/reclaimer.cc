@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <functional>
 #include <memory>
+#include <new>
 #include <optional>
 #include <string_view>
 #include <utility>
@@ -197,7 +198,7 @@ void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
 }
 
 std::vector<DiskRecord> Reclaimer::read_records(const Bucket& bucket, const BucketMeta& meta, Select select,
-                                                uint64_t max_bytes) {
+                                                uint64_t max_bytes) try {
   std::vector<DiskRecord> records;
   uint64_t bytes = 0;
   int result = 0;
@@ -224,6 +225,8 @@ std::vector<DiskRecord> Reclaimer::read_records(const Bucket& bucket, const Buck
                        .value = Bytes::copy(record->value)});
   }
   return records;
+} catch (const std::bad_alloc&) {
+  return {};  // The records are evicted with their bucket.
 }
 
 // --- purging ---

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/base/check.h"
+#include "ragfs/base/exhaustion.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
@@ -83,11 +84,7 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
   // ticket is taken before they are read, so that offer() rejects a record whose key was put or erased since then.
   events.before_reinsert = [this] { return shared_->changes.now(); };
   events.reinsert = [this](DiskRecord record, uint64_t ticket) { offer(std::move(record), ticket); };
-  try {
-    return DiskTier::open(config_.disk, std::move(events), files, index_);
-  } catch (const std::system_error& error) {
-    return fail(ErrorCode::io, fmt::format("{}: cannot start a thread: {}", directory(), error.what()));
-  }
+  return catch_exhaustion([&] { return DiskTier::open(config_.disk, std::move(events), files, index_); });
 }
 
 // The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive while it uses it.
@@ -96,7 +93,7 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
 Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                                  Deadline deadline) {
   const auto state = std::make_shared<OpenState>();
-  Thread("ragfs-disk-open", [state, self = std::move(self), &files]() mutable {
+  auto open = [state, self = std::move(self), &files]() mutable {
     auto opened = self->open_disk(files);
     if (!opened) self->released_.set();
     {
@@ -114,7 +111,11 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr
     }
     if (opened) opened->reset();  // closes the tier
     self->released_.set();
-  }).detach();
+  };
+  if (Result<void> started = Thread::start_detached("ragfs-disk-open", std::move(open)); !started) {
+    released_.set();
+    return std::unexpected(started.error());
+  }
   const Deadline timeout =
       Deadline::earlier(deadline, Deadline::in_ms(std::max(config_.disk.hang_timeout_ms, kMinOpenTimeoutMs)));
   const MutexLock lock(state->mutex);
