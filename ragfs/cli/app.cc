@@ -502,6 +502,10 @@ int run_program(int argc, char** argv) {
     code = run_command_line(session, translate_fstab_arguments(std::move(arguments)));
   } catch (const std::bad_alloc&) {
     code = console.report("start", Error{ErrorCode::full, std::string(kOutOfMemoryMessage), ENOMEM});
+  } catch (const std::system_error& e) {
+    const bool lacks_threads = e.code() == std::errc::resource_unavailable_try_again;
+    code = console.report(
+        "start", Error{lacks_threads ? ErrorCode::full : ErrorCode::internal, e.what(), lacks_threads ? ENOMEM : 0});
   } catch (const std::exception& e) {
     code = console.report("start", ErrorCode::internal, e.what());
   }

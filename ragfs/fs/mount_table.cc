@@ -114,12 +114,15 @@ Options options_for_mount(const Mount& mount, const Options& options) {
 // more, each ancestor of the path is looked up in a hash table, skipping ancestors longer than the longest mount path.
 class MountTable::Table {
  public:
+  // A longer path comes first, so that a linear search finds the innermost mount.
+  static bool precedes(const Mount& a, const Mount& b) {
+    const size_t left = a.path.text().size();
+    const size_t right = b.path.text().size();
+    return left != right ? left > right : a.path < b.path;
+  }
+
+  // `mounts` must be in the order of precedes().
   explicit Table(std::vector<Mount> mounts) : mounts_(std::move(mounts)) {
-    std::ranges::sort(mounts_, [](const Mount& a, const Mount& b) {
-      const size_t left = a.path.text().size();
-      const size_t right = b.path.text().size();
-      return left != right ? left > right : a.path < b.path;
-    });
     if (mounts_.size() <= kMaxLinearSearch) return;
     for (const Mount& mount : mounts_) by_path_.emplace(mount.path.text(), &mount);
   }
@@ -183,7 +186,8 @@ Result<void> MountTable::add(Mount added) {
                 fmt::format("cannot mount {}: too many mounts (the limit is {})", path.text(), kMaxMounts));
   }
   added.mounted_at_ns = Clock::system().wall_ns();
-  mounts.push_back(std::move(added));
+  const auto position = std::ranges::upper_bound(mounts, added, Table::precedes);
+  mounts.insert(position, std::move(added));
   table_.replace(std::make_shared<const Table>(std::move(mounts)));
   return {};
 }

@@ -42,7 +42,6 @@ Result<void> check_writable_path(FileSystem& fs, Context context, PathView path,
   const Result<FileInfo> info = fs.stat(context, path);
   if (info && options.create_new) return fail_at(ErrorCode::already_exists, path);
   if (info && info->is_dir()) return fail_at(ErrorCode::is_a_directory, path);
-  if (!info && info.error().code == ErrorCode::mount_point_not_found) return std::unexpected(info.error());
   return {};  // The write itself reports any other error.
 }
 
@@ -178,10 +177,12 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
   return with_path(session, "write", options.path, [&](Instance& instance, const Context&, PathView path) {
     const Result<Mount> mount = instance.table().mount_of(path);
     const FileSystemTraits traits = mount ? mount->file_system->traits() : FileSystemTraits();
-    const WriteTarget target{
-        .may_stream = traits.costs.streams_writes && !options.append && !options.offset,
-        .max_file_bytes = traits.max_file_bytes,
-        .check_path = [&] { return check_writable_path(instance.fs(), session.context(), path, options); }};
+    const WriteTarget target{.may_stream = traits.costs.streams_writes && !options.append && !options.offset,
+                             .max_file_bytes = traits.max_file_bytes,
+                             .check_path = [&]() -> Result<void> {
+                               RAGFS_RETURN_IF_ERROR(mount);
+                               return check_writable_path(instance.fs(), session.context(), path, options);
+                             }};
     WriteInput input;
     if (const Result<void> loaded = input.load(options, session.in_shell(), target); !loaded) {
       return console.report("write", loaded.error());

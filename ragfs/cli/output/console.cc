@@ -160,6 +160,7 @@ ExitCode Console::report(std::string_view command, const Error& error, std::stri
   }
   const bool color = use_color(err_terminal_);
   const bool omit_kind = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument ||
+                         error.sys_errno == ENOMEM ||
                          error.sys_errno == ESRCH;  // no process is running, which is no failure of a provider
   const std::string message = omit_kind ? error.detail(operation) : error.text(operation);
   // A configuration error has one line per problem. Each line gets the prefix.

@@ -60,17 +60,29 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
     const Error& error = opened.error();
     shard->reason_ = error.sys_errno != 0 ? error.text() : error.message;
     if (shard->found_in_use() && shard->config_.is_retry) return shard;
-    store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
-                                               shard->directory(), shard->reason_));
+    shard->log_not_used();
     return shard;
   }
   shard->disk_ = std::move(*opened);
-  shard->writer_ = Thread("ragfs-offload", [shard] {
+  const Result<void> started = shard->writer_.start("ragfs-offload", [shard] {
     shard->write_loop();
     shard->writer_finished_.set();
     shard->shared_->wake_control_thread.invoke();
   });
+  if (started) return shard;
+  // No other thread has seen the shard yet, so it can still become one whose disk was never opened.
+  shard->disk_.reset();
+  shard->released_.set();
+  shard->reason_ = started.error().message;
+  shard->log_not_used();
+  const MutexLock lock(shard->mutex_);
+  shard->state_ = ShardState::absent;
   return shard;
+}
+
+void DiskShard::log_not_used() const {
+  store_log(shared_->log,
+            fmt::format("action=disk_not_used dir={} - {}; serving from memory without it", directory(), reason_));
 }
 
 // Fails with `unavailable` only if the directory has a DRAIN file.

@@ -148,6 +148,7 @@ class DiskShard {
   bool is_closing() const;
   void write_loop();
   void finish_drain();
+  void log_not_used() const;
   void log_drain_not_saved(const Error& error) const;
   void fence_as_drained() { disk_->fence().fence(FenceReason::kDrained, DiskOp::stat, 0); }
   void write(const std::vector<DiskRecord>& batch);
