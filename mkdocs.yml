@@ -46,6 +46,7 @@ nav:
       - reference/http.md
       - reference/python.md
       - reference/metrics.md
+      - reference/input-limits.md
       - reference/openviking.md
       - reference/volumes.md
       - reference/s3.md
