@@ -153,6 +153,12 @@ HOSTILE = "a\x1b]0;b\x07\u009b31m\u202ec"
 CONTROL = re.compile("[\x1b\x07\u009b\u202e]")
 
 
+def escaped_config(folder: Path, settings: dict) -> Path:
+    """Unlike write_config(), writes only ASCII, because YAML does not allow raw control characters."""
+    (folder / "ragfs.yaml").write_text("---\n" + json.dumps(settings))
+    return folder / "ragfs.yaml"
+
+
 def on_terminal(*arguments, term: str = "xterm") -> str:
     """Returns both outputs of a command that prints no colors."""
     controller, terminal = os.openpty()
@@ -172,8 +178,7 @@ def on_terminal(*arguments, term: str = "xterm") -> str:
 
 def test_no_command_sends_the_control_characters_of_a_name_to_a_terminal(tmp_path):
     folder = make_tree(tmp_path / HOSTILE, {f"{HOSTILE}/{HOSTILE}": HOSTILE.encode()})
-    config = tmp_path / "ragfs.yaml"
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [local_mount(folder, f"/{HOSTILE}")]}}))
+    config = escaped_config(tmp_path, agfs_config(mounts=[local_mount(folder, f"/{HOSTILE}")]))
     commands = [["doctor"], ["config", "show"], ["tree"], ["ls", "-l"], ["grep", "b", "/"], ["cat", f"/{HOSTILE}/no"]]
     for command in commands:
         for options, term in [([], "xterm"), ([], "dumb"), (["--json"], "xterm")]:
@@ -191,8 +196,7 @@ def test_the_logs_escape_the_control_characters_of_a_name(tmp_path, log_format):
     logs = [tmp_path / "log", tmp_path / "access"]
     settings = agfs_config(mounts=[local_mount(make_tree(tmp_path / HOSTILE, {}), f"/{HOSTILE}")])
     settings |= {"log": {"file": str(logs[0]), "format": log_format}, "server": {"access_log": str(logs[1])}}
-    (tmp_path / "ragfs.yaml").write_text("---\n" + json.dumps(settings))
-    with Server.of("-c", tmp_path / "ragfs.yaml") as server:
+    with Server.of("-c", escaped_config(tmp_path, settings)) as server:
         assert server.request("GET", "/api/v1/files?path=/%C2%9B31m%E2%80%AE%1B")[0] == 404
         assert server.stop() == 0
     for log in logs:
