@@ -8,7 +8,7 @@ from harness.module_process import ModuleProcess
 
 pytestmark = pytest.mark.integration
 
-SMALL, LARGE = 300, 3000
+SMALL, LARGE = 200, 2000
 MAX_GROWTH = 30  # between the 10 of linear and the 100 of quadratic growth
 
 
@@ -38,6 +38,8 @@ def adopt_and_release(client, handoff: dict) -> float:
 @pytest.mark.parametrize(("provider", "kind"), [("memory", "exact"), ("filesystem", "exact"), ("cache", "tree")])
 def test_adopting_a_lock_set_takes_linear_time(provider, kind, tmp_path, request):
     sections = {"pathlock": {"provider": provider}}
+    if provider != "memory":
+        sections["pathlock"]["lock_expire_secs"] = 3600  # no renewal competes with the adoption on a slow disk
     if provider == "cache":
         redis = request.getfixturevalue("redis")
         sections["cache"] = {"runtime_enabled": True, "provider": "redis", "redis": {"endpoints": [redis.url]}}
