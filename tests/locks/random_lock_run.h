@@ -118,7 +118,7 @@ class RandomLockRun {
     pass_up_to_ms(500);
     if (count("removals by upstream", lock.tree && one_in(3))) return world_.remove_as_upstream(held);
     const std::string& file = any_of(files_);
-    if (find_cover(held->holding.locks, {file, false}) != nullptr) world_.upstream.increment(file);
+    if (find_cover(deduplicated(held->holding.locks), {file, false}) != nullptr) world_.upstream.increment(file);
     world_.release(held);
   }
 
