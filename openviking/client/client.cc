@@ -58,9 +58,13 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
     mount.s3 = *s3;
     mount.cache = false;  // skips the HEAD after a PUT, because snapshots need no modification times
     auto backend = open_backend(mount, client->options_.config.cache);
-    if (!backend) return fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
-    client->git_s3fs_ = *std::move(backend);
-    (void)client->git_s3fs_->health(Deadline::in_ms(1'000));  // only a store that has responded is waited for
+    if (backend) {
+      client->git_s3fs_ = *backend;
+      (void)(*backend)->health(Deadline::in_ms(1'000));  // only a store that has responded is waited for
+    } else {  // as in upstream, the server starts, and only the calls for snapshots fail
+      warn("snapshots will fail: git.s3: " + backend.error().message);
+      client->git_s3fs_ = fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
+    }
   }
   RAGFS_ASSIGN_OR_RETURN(auto metrics, serve_metrics(*client->instance_));
   client->metrics_ = std::move(metrics);

@@ -38,8 +38,8 @@ class Client {
   const Instance& instance() const { return *instance_; }
   const Options& options() const { return options_; }
   // The S3 backend that stores OpenViking's Git snapshots (git_options.h). It is not mounted.
-  // Requires options().git.s3.
-  const Backend& git_s3fs() const { return *git_s3fs_; }
+  // Requires options().git.s3. Holds an error if those settings are unusable.
+  const ClientResult<std::shared_ptr<Backend>>& git_s3fs() const { return git_s3fs_; }
 
   // Closes the control socket and the cache, and stops renewing locks in the background. File operations continue to
   // work. Idempotent.
@@ -57,7 +57,7 @@ class Client {
   ClientReader reader_;
   ClientWriter writer_;
   std::shared_ptr<MetricsEndpoint> metrics_;  // may be nullptr
-  std::shared_ptr<Backend> git_s3fs_;
+  ClientResult<std::shared_ptr<Backend>> git_s3fs_;
   std::atomic<bool> closed_{false};
 };
 

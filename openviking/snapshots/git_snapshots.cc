@@ -142,7 +142,8 @@ ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx
     if (options.s3) {
       const std::string& prefix = options.s3->prefix;
       const std::string key_prefix = fmt::format("{}{}{}/", prefix, prefix.empty() ? "" : "/", ctx.account);
-      return GitSnapshots(client, uncached, s3_git_storage(ctx, client.git_s3fs(), key_prefix));
+      RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> backend, client.git_s3fs());
+      return GitSnapshots(client, uncached, s3_git_storage(ctx, *backend, key_prefix));
     }
   }
   return GitSnapshots(client, uncached, local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account)));

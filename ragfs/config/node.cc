@@ -171,6 +171,7 @@ Result<void> check_yaml_syntax(const std::string& text, std::string_view file) {
   if (quoted && quoted->holds_key)
     reason += fmt::format("; is a closing quote missing on line {}?", quoted->start.line + 1);
   if (is_indented_with_tab(text, mark.line)) reason += "; indent with spaces, not with tabs";
+  if (text.contains("\xC2\xA0")) reason += "; replace the file's no-break spaces (U+00A0) with ordinary ones";
   if (text.contains('\0')) reason += fmt::format("; {}", kNulBytesAdvice);
   return yaml_error(file, mark, reason);
 }
@@ -200,7 +201,8 @@ std::string Node::describe() const {
 bool is_json_document(std::string_view text) {
   if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);  // a byte order mark
   const size_t first = text.find_first_not_of(" \t\r\n");
-  return first != std::string_view::npos && text[first] == '{';
+  text.remove_prefix(std::min(first, text.size()));
+  return text.starts_with('{') || text.starts_with("//") || text.starts_with("/*");
 }
 
 Result<void> check_config_text(std::string_view text, std::string_view file) {
@@ -218,7 +220,14 @@ Result<void> check_config_text(std::string_view text, std::string_view file) {
 
 Result<Node> parse_document(std::string_view text, std::string_view file) {
   RAGFS_RETURN_IF_ERROR(check_config_text(text, file));
-  const std::string yaml(text);
+  std::string yaml(text);
+  // In YAML, a carriage return alone ends a line too, but yaml-cpp would continue a comment beyond it. In a text with
+  // NUL bytes, which is not UTF-8, that byte can be half of another character.
+  if (!text.contains('\0')) {
+    for (size_t i = 0; i < yaml.size(); ++i) {
+      if (yaml[i] == '\r' && yaml[i + 1] != '\n') yaml[i] = '\n';
+    }
+  }
   RAGFS_RETURN_IF_ERROR(check_yaml_syntax(yaml, file));
   try {
     const YAML::Node root = YAML::Load(yaml);

@@ -39,7 +39,8 @@ struct NodeEntry {
   Node value;
 };
 
-// A document that starts with '{' is JSON; any other is YAML.
+// A document that starts with '{' is JSON; any other is YAML. A comment in the style of C also counts as JSON, so that
+// the error names it.
 bool is_json_document(std::string_view text);
 
 // Errors: config if the text is too large, or if a part of it is zeroed.

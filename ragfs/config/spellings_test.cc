@@ -130,6 +130,8 @@ TEST(ConfigSpellings, Encodings) {
   const std::string yaml = with_cache_line("namespace: \"team\"");
   expect_outcome(yaml, "root_key_file: \"/key\"");
   EXPECT_EQ(outcome_of("\xEF\xBB\xBF" + yaml), outcome_of(yaml));
+  EXPECT_EQ(outcome_of(with_cache_line("# a comment\r      namespace: team")), outcome_of(yaml));
+  expect_outcome("storage:\xC2\xA0\n  agfs: {}\n", "no-break spaces");
   const std::string json = R"({"storage": {"workspace": "/w"}})";
   for (const bool is_big_endian : {false, true}) {
     EXPECT_EQ(outcome_of(as_utf16(yaml, is_big_endian)), outcome_of(yaml));
@@ -142,6 +144,7 @@ TEST(ConfigSpellings, Encodings) {
 
 TEST(ConfigSpellings, JsonMistakesAreNamed) {
   expect_outcome("{\n// a comment\n}", "JSON has no comments");
+  expect_outcome("/* a comment */ {}", "JSON has no comments");
   expect_outcome("{'a': 1}", "use double quotes");
   expect_outcome("{\"a\": [1,\n]}", "remove the last comma");
   expect_outcome("{\"a\": ${SPELLING_UNSET}}", "variable at this place is not set");

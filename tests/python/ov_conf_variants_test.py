@@ -63,6 +63,8 @@ S3 = {
     "storage.agfs.s3.disable_batch_delete": TRUE + FALSE,
     "storage.agfs.s3.normalize_encoding_chars": ["", "+", "+é/"],
     "storage.agfs.s3.session_token": ["unknown", None],
+    "git.s3.access_key": [None, ""],
+    "git.s3.prefix": ["", "history/"],
 }
 REDIS = {
     "cache.params.password_env": ["OV_EMPTY", "OV_EMPTY", "", " "],
@@ -131,6 +133,8 @@ class Module:
 def modules(tmp_path, monkeypatch):
     """Upstream's module and ours."""
     package = upstream.package()
+    for name in [name for name in os.environ if name.startswith("AWS_") and name != "AWS_EC2_METADATA_DISABLED"]:
+        monkeypatch.delenv(name)
     for name, value in {**ENVIRONMENT, "HOME": str(tmp_path / "home")}.items():
         monkeypatch.setenv(name, value)
     with contextlib.ExitStack() as stack:
@@ -271,6 +275,21 @@ def test_a_file_that_upstream_accepts_is_read_alike(modules, minio, redis, tmp_p
     assert accepted > files / 2
 
 
+def test_an_empty_password_variable_means_no_password(modules, redis, tmp_path):
+    redis.succeed("ACL", "SETUSER", "app", "on", "nopass", "~*", "&*", "+@all")
+    for number, user in enumerate(["", "app"]):
+        params = {"endpoints": [redis.url], "username": user, "password_env": "OV_EMPTY"}
+        params |= {"command_timeout_ms": 20000, "connect_timeout_ms": 20000}
+        conf = {
+            "cache": {"provider": "redis", "params": params},
+            "storage": {"agfs": {"pathlock": {"provider": "cache"}}},
+        }
+        file = new_file(tmp_path, f"case{number}", json.dumps(conf))
+        if user:
+            redis.succeed("ACL", "SETUSER", "default", "off")
+        check_read_alike(*modules, file, modules[0]("start", str(file)))
+
+
 def test_the_exceptions_name_their_cause(modules, tmp_path):
     theirs, ours = modules
     for number, (conf, module_refuses, command_refuses, cause) in enumerate(EXCEPTIONS):
@@ -282,6 +301,13 @@ def test_the_exceptions_name_their_cause(modules, tmp_path):
         assert cause in error if module_refuses else not error, (conf, error)
         checked = ragfs("config", "check", file, cwd=file.parent, code=CONFIG_ERROR if command_refuses else 0)
         assert cause in checked.stderr or not command_refuses, checked.stderr
+
+
+def test_snapshots_without_credentials_fail_only_when_they_are_used(modules, minio, tmp_path):
+    git = {"backend": "s3", "s3": s3_section(minio, access_key=None)}
+    with modules[1].started(new_file(tmp_path, "case", json.dumps({"git": git}))):
+        modules[1]("write", "/local/a/f", "x")
+        assert "git.s3: s3fs: no credentials" in modules[1].attempt("snapshots")["error"]
 
 
 def test_a_null_prefix_selects_the_place_that_holds_the_tree(modules, minio, tmp_path):

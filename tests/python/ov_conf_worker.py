@@ -51,6 +51,9 @@ class Calls:
     def unlock(self, lease: dict) -> None:
         self._client.pathlock_release(CTX, lease)
 
+    def snapshots(self) -> list:
+        return self._client.git_log(account="a", branch="main")
+
     def stop(self) -> None:
         client, self._client = self._client, None
         if client is not None:
