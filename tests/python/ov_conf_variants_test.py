@@ -57,7 +57,7 @@ COMMON = {
 }
 S3 = {
     "storage.agfs.s3.prefix": [None, None, "None", "", "/", "p/", "/p", "a b/数据", "${OV_STAGE}", "p/$OV_UNSET"],
-    "storage.agfs.s3.use_path_style": TRUE,
+    "storage.agfs.s3.use_path_style": TRUE + FALSE,
     "storage.agfs.s3.use_ssl": TRUE + FALSE,
     "storage.agfs.s3.directory_marker_mode": ["empty", "nonempty"],
     "storage.agfs.s3.disable_batch_delete": TRUE + FALSE,
