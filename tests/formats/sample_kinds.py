@@ -345,6 +345,8 @@ class EncryptedBackup(Backup):
         site.store({"mounts": [folder_mount(site, "primary")], **root_keys(site, FIRST_KEY)}, TREE | self.trashed)
         plant(site.folder / "primary", self.plaintext)
         plant(site.folder / "backup", {})
+        for name, content in (TREE | self.trashed).items():  # the modes of imported files depend on the release
+            (site.folder / "primary" / name).chmod(0o755 if content is None else 0o644)
 
     def check(self, site: Site) -> None:
         super().check(site)
