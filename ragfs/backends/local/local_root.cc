@@ -91,13 +91,18 @@ void LocalRoot::note_mount_of(int fd) {
   if (!has_other_kinds_ && file_system_kind(files_, fd) != kind_) has_other_kinds_ = true;
 }
 
-std::optional<uint64_t> LocalRoot::try_version_hash(PathView file) const {
-  constexpr uint64_t kRules = RESOLVE_CACHED | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV;
-  const OwnedFd opened(files_, files_.openat2(fd(), RelativePath(file).c_str(), O_PATH | O_CLOEXEC, 0, kRules));
+std::optional<uint64_t> LocalRoot::version_hash(PathView file, bool may_block) const {
+  const RelativePath relative(file);
   struct stat status = {};
-  if (!opened || files_.fstat(opened.get(), &status) < 0 || !S_ISREG(status.st_mode)) return std::nullopt;
+  if (may_block) {
+    if (files_.fstatat(fd(), relative.c_str(), &status, AT_SYMLINK_NOFOLLOW) < 0) return std::nullopt;
+  } else {
+    constexpr uint64_t kRules = RESOLVE_CACHED | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV;
+    const OwnedFd opened(files_, files_.openat2(fd(), relative.c_str(), O_PATH | O_CLOEXEC, 0, kRules));
+    if (!opened || files_.fstat(opened.get(), &status) < 0) return std::nullopt;
+  }
   // If the link was made within one tick of the file's previous change, the version may be the same.
-  if (status.st_nlink != 1) return std::nullopt;
+  if (!S_ISREG(status.st_mode) || status.st_nlink != 1) return std::nullopt;
   return hash64(version_of(status));
 }
 

@@ -30,10 +30,11 @@ class LocalRoot {
   // Errors: io, naming `file`, if follow() has found no directory that may be served.
   Result<void> check(PathView file) const;
 
-  // Returns FileInfo::version_hash of the regular file `file` from the kernel's memory, and never waits for the disk.
-  // Returns nullopt if the kernel has not cached the path, if the path leaves the root's file system or has a symlink,
-  // and before Linux 5.12.
-  std::optional<uint64_t> try_version_hash(PathView file) const;
+  // Returns FileInfo::version_hash of `file`, or nullopt unless it is a regular file with one link. Without
+  // `may_block`, this uses only the kernel's memory, which takes three system calls instead of one. It then also
+  // returns nullopt if the kernel has not cached the path, if the path leaves the root's file system, and before
+  // Linux 5.12.
+  std::optional<uint64_t> version_hash(PathView file, bool may_block) const;
 
   // Whether the root, and every mount below it that a lookup has reached so far, is on FileSystemKind::local.
   bool is_local() const { return kind_ == FileSystemKind::local && !has_other_kinds_; }

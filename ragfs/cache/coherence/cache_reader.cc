@@ -57,8 +57,8 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
 }
 
 // True if a write through another hard link may have outdated an entry that the log finds valid.
-inline bool may_hide_linked_write(const CachePath& at, const Bytes& object, int64_t filled_at_ns) {
-  return at.hard_links != nullptr && !at.hard_links->is_recent(at.path, object.view(), filled_at_ns);
+inline bool may_hide_linked_write(const CachePath& at, const Bytes& object, int64_t filled_at_ns, bool may_block) {
+  return at.hard_links != nullptr && !at.hard_links->is_recent(at.path, object.view(), filled_at_ns, may_block);
 }
 
 // Tells the scanner about an entry that needs a revalidation, if other entries probably need one for the same reason,
@@ -160,7 +160,8 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   if (header.expires_at_ns != 0) return false;
   validity = validate(at, object_id_of(key_hash, kind), object, header);
   if (may_need_confirmation(at, validity)) validity = try_confirm(at, validity, object, header);
-  if (!is_servable(validity) || may_hide_linked_write(at, object, header.filled_at_ns)) return false;
+  if (!is_servable(validity) || may_hide_linked_write(at, object, header.filled_at_ns, /*may_block=*/false))
+    return false;
   const Tier tier = near_ ? Tier::near : Tier::provider;
   if (should_verify_checksum(tier) && !decode_envelope(object.view(), true)) {
     drop_damaged(tiers_.key(at, kind), tier, Deadline::in_ms(0));
@@ -223,7 +224,8 @@ std::optional<CacheHit> CacheReader::decode(const Query& query, Tier tier, GetRe
   }
   Validity validity = validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info);
   if (may_need_confirmation(query.at, validity)) validity = apply_confirmation(query.at, validity, *decoded);
-  if (is_servable(validity) && may_hide_linked_write(query.at, object, decoded->info.filled_at_ns)) {
+  if (is_servable(validity) &&
+      may_hide_linked_write(query.at, object, decoded->info.filled_at_ns, /*may_block=*/true)) {
     validity = Validity::revalidate_before_serving;
   }
   return CacheHit{std::move(object), *decoded, validity};

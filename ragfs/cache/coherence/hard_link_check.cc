@@ -15,7 +15,7 @@ constexpr size_t kMaxComparedEntries = 256;
 
 }  // namespace
 
-bool HardLinkCheck::is_recent(PathView path, std::string_view object, int64_t filled_at_ns) {
+bool HardLinkCheck::is_recent(PathView path, std::string_view object, int64_t filled_at_ns, bool may_block) {
   if (!clock_.has_age(filled_at_ns, kNsPerSec)) return true;
   // Read the clock before the disk, so that the result is not used for longer than one second after the comparison.
   const auto second = static_cast<uint64_t>(clock_.monotonic_ns() / kNsPerSec);
@@ -23,18 +23,19 @@ bool HardLinkCheck::is_recent(PathView path, std::string_view object, int64_t fi
   const auto tag = static_cast<uint32_t>(mix64(entry + second)) | 1U;  // an unused slot is 0
   std::atomic<uint32_t>& slot = matched_[entry % kSlots];
   if (slot.load(std::memory_order_relaxed) == tag) return true;
-  if (!matches_disk(path, object)) return false;
+  if (!matches_disk(path, object, may_block)) return false;
   slot.store(tag, std::memory_order_relaxed);
   return true;
 }
 
-bool HardLinkCheck::matches_disk(PathView path, std::string_view object) const {
+bool HardLinkCheck::matches_disk(PathView path, std::string_view object, bool may_block) {
   const std::optional<DecodedEnvelope> entry = decode_envelope(object, false);
   if (!entry) return false;
-  if (entry->info.kind == ObjectKind::file) return probe_(path) == hash64(entry->info.version);
+  if (entry->info.kind == ObjectKind::file) return probe_(path, may_block) == hash64(entry->info.version);
 
   const std::optional<ListingView> listing = ListingView::parse(entry->payload);
   if (!listing || listing->size() > kMaxComparedEntries) return false;
+  compared_entries_.fetch_add(listing->size(), std::memory_order_relaxed);
   std::string text(path.is_root() ? "" : path.text());
   text += '/';
   const size_t directory_bytes = text.size();
@@ -43,7 +44,7 @@ bool HardLinkCheck::matches_disk(PathView path, std::string_view object) const {
     if (file.kind != FileKind::file) continue;
     text.resize(directory_bytes);
     text += file.name;
-    if (!PathView::is_normal(text) || probe_(PathView::from_normal(text)) != file.version_hash) return false;
+    if (!PathView::is_normal(text) || probe_(PathView::from_normal(text), may_block) != file.version_hash) return false;
   }
   return true;
 }

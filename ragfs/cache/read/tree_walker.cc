@@ -81,6 +81,8 @@ class PinnedTree {
  private:
   // Limits the time that try_tree() takes, because its caller may hold Python's GIL.
   static constexpr size_t kMaxListings = 4096;
+  // The same for the files that HardLinkCheck compares with the disk. A blocking walk also compares them faster.
+  static constexpr uint64_t kMaxComparedEntries = 1024;
 
   struct Listing {
     Path dir;
@@ -105,8 +107,12 @@ class PinnedTree {
 
   bool enter(std::vector<Level>& levels, Path dir) {
     if (listings_.size() == kMaxListings || !mount_.serves(dir, ObjectKind::listing)) return false;
-    std::optional<CacheHit> hit = reads_.try_find(mount_.cache_path(dir), ObjectKind::listing);
-    if (!hit) return false;
+    const CachePath target = mount_.cache_path(dir);
+    const auto compared = [&] { return target.hard_links == nullptr ? 0 : target.hard_links->compared_entries(); };
+    const uint64_t compared_before = compared();
+    std::optional<CacheHit> hit = reads_.try_find(target, ObjectKind::listing);
+    compared_entries_ += compared() - compared_before;
+    if (!hit || compared_entries_ > kMaxComparedEntries) return false;
     const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
     if (!view) return false;
     entries_ += view->size();
@@ -121,6 +127,7 @@ class PinnedTree {
   const TreeOptions& options_;
   std::vector<Listing> listings_;  // in depth-first order
   size_t entries_ = 0;             // the total number of directory entries in listings_
+  uint64_t compared_entries_ = 0;
 };
 
 }  // namespace

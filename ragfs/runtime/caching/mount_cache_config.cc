@@ -76,7 +76,9 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   } else if (services.local_root != nullptr) {
     // The backend owns the root, and outlives the cache that is in front of it.
-    config.probe_version = [root = services.local_root](PathView file) { return root->try_version_hash(file); };
+    config.probe_version = [root = services.local_root](PathView file, bool may_block) {
+      return root->version_hash(file, may_block);
+    };
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   config.object_locks = {mount.backend, services.object_locks};
