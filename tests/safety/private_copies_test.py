@@ -163,6 +163,16 @@ def test_restore_from_the_trash_needs_the_confirmation_too(tmp_path):
     assert not (tmp_path / "old/viking/acme").exists()
 
 
+@pytest.mark.parametrize("path", ["/", "/local", "/local/acme"])
+def test_import_of_an_export_needs_the_confirmation_too(tmp_path, path):
+    ragfs(*backed_up_openviking(tmp_path, has_acls=True), "export", path, tmp_path / "acme")
+    load = ["--root", make_tree(tmp_path / "new", {}), "import", tmp_path / "acme"]
+    assert "accounts: acme." in ragfs(*load, code=1).stderr
+    assert read_tree(tmp_path / "new") == {}
+    ragfs(*load, "--accept-lost-acls")
+    assert [file.read_bytes() for file in (tmp_path / "new").rglob("pay.md")] == [b"restricted"]
+
+
 def test_restore_without_access_rules_needs_no_confirmation(tmp_path):
     backed_up_openviking(tmp_path, has_acls=False)
     ragfs(*ov_conf(tmp_path, "new"), "backup", "restore", "/")

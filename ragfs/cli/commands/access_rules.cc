@@ -1,7 +1,10 @@
 #include "ragfs/cli/commands/access_rules.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
+#include <filesystem>
+#include <fstream>
 #include <nlohmann/json.hpp>
 #include <string_view>
 #include <utility>
@@ -17,11 +20,10 @@ namespace ragfs::cli {
 namespace {
 
 // Damaged settings count as enabling ACLs, because OpenViking then uses their previous version.
-bool enables_acls(std::string_view settings) {
-  const Json parsed = parse_json(settings);
-  if (!parsed.is_object()) return true;
+bool enables_acls(const Json& settings) {
+  if (!settings.is_object()) return true;
   const Json::json_pointer enabled("/acl/enabled");
-  return parsed.contains(enabled) && parsed.at(enabled) != false;
+  return settings.contains(enabled) && settings.at(enabled) != false;
 }
 
 // `folder` is the root of `files`, or a folder of its trash.
@@ -44,7 +46,7 @@ Result<std::vector<std::string>> accounts_in(const Context& ctx, FileSystem& fil
   std::vector<std::string> accounts;
   for (size_t i = 0; i < names.size(); ++i) {
     if (!settings[i] && !is_absence(settings[i].error().code)) return std::unexpected(settings[i].error());
-    if (settings[i] && enables_acls(settings[i]->view())) accounts.push_back(names[i]);
+    if (settings[i] && enables_acls(parse_json(settings[i]->view()))) accounts.push_back(names[i]);
   }
   return accounts;
 }
@@ -79,6 +81,39 @@ Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const Resto
   RAGFS_RETURN_IF_ERROR(add_accounts(ctx, trees.primary, root, options, accounts));
   if (trees.backup) RAGFS_RETURN_IF_ERROR(add_accounts(ctx, *trees.backup, root, options, accounts));
   return accounts;
+}
+
+std::set<std::string> exported_accounts_with_acls(const std::string& directory) {
+  std::set<std::string> accounts;
+  const auto add_if_enabled = [&](const std::filesystem::path& account) {
+    const std::filesystem::path file = account / "_system/setting.json";
+    std::error_code error;
+    if (!std::filesystem::is_regular_file(file, error) || !std::filesystem::exists(account / "resources", error))
+      return;
+    std::ifstream settings(file);
+    if (settings && enables_acls(Json::parse(settings, /*cb=*/nullptr, /*allow_exceptions=*/false))) {
+      accounts.insert(account.filename());
+    }
+  };
+  std::error_code error;
+  const std::filesystem::path top = std::filesystem::canonical(directory, error);
+  if (error) return accounts;
+  add_if_enabled(top);
+  for (const std::filesystem::path& storage : {top, top / "local"}) {
+    for (std::filesystem::directory_iterator at(storage, error), end; !error && at != end; at.increment(error)) {
+      add_if_enabled(at->path());
+    }
+  }
+  return accounts;
+}
+
+std::string describe_lost_acls(const std::set<std::string>& accounts) {
+  return fmt::format(
+      "OpenViking uses access rules (ACLs) in these accounts: {}. The rules are in its vector index, which this copy "
+      "does not hold, so every user of such an account can read the resources that the index lacks. To go on, add "
+      "--accept-lost-acls, and set the rules again before you admit users; see \"OpenViking on a new machine\" in "
+      "docs/operations/backup.md",
+      fmt::join(accounts, ", "));
 }
 
 }  // namespace ragfs::cli

@@ -1,4 +1,4 @@
-// Finds the accounts of OpenViking whose resources a restore would open to all their users.
+// Finds the accounts of OpenViking whose resources a restore or an import would open to all their users.
 //
 // OpenViking keeps its access control lists (ACLs) in its vector index, which no backup holds. A restored resource that
 // the index does not know has lost its ACL. Only the switch that enables ACLs is in a file, the account's settings.
@@ -16,5 +16,12 @@ namespace ragfs::cli {
 // mount. Errors: those of reading the primary and the backup.
 Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const RestoreTrees& trees, PathView root,
                                                  const RestoreOptions& options);
+
+// Returns the accounts that use ACLs in the host's `directory`, which may be an export of one account, of OpenViking's
+// storage, or of the tree above it. Ignores the files that it cannot read, because the import reports those.
+std::set<std::string> exported_accounts_with_acls(const std::string& directory);
+
+// Explains the loss, and how to confirm it.
+std::string describe_lost_acls(const std::set<std::string>& accounts);
 
 }  // namespace ragfs::cli

@@ -1,7 +1,6 @@
 // The `backup` commands: verify, restore, take-over and empty-trash.
 #include <fmt/chrono.h>
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -309,14 +308,7 @@ class RestoreReport {
       return std::unexpected(accounts.error());
     }
     if (accounts->empty()) return {};
-    const std::string problem = fmt::format(
-        "OpenViking uses access rules (ACLs) in these accounts: {}. The rules are in its vector index, which no backup "
-        "holds, so every user of such an account can read the restored resources that the index lacks. To restore "
-        "them, "
-        "add --accept-lost-acls, and set the rules again before you admit users; see \"OpenViking on a new machine\" "
-        "in "
-        "docs/operations/backup.md",
-        fmt::join(*accounts, ", "));
+    const std::string problem = describe_lost_acls(*accounts);
     if (!options_.dry_run) return fail(ErrorCode::invalid_operation, "nothing was restored. " + problem);
     console_.warn(kBackupRestore, problem);
     return {};

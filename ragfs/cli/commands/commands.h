@@ -110,9 +110,10 @@ struct CpOptions {
 ExitCode run_cp(Session& session, const CpOptions& options);
 
 struct TransferOptions {
-  std::string directory;       // on the host
-  std::string path = "/";      // in the tree
-  std::optional<size_t> jobs;  // threads
+  std::string directory;           // on the host
+  std::string path = "/";          // in the tree
+  std::optional<size_t> jobs;      // threads
+  bool accepts_lost_acls = false;  // of an import
 };
 ExitCode run_import(Session& session, const TransferOptions& options);
 ExitCode run_export(Session& session, const TransferOptions& options);

@@ -8,8 +8,10 @@
 #include <filesystem>
 #include <memory>
 #include <nlohmann/json.hpp>
+#include <set>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/cli/commands/access_rules.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/options/url.h"
@@ -379,6 +381,13 @@ void compare_with_backups(Instance& instance, PathView dir) {
 }  // namespace
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
+  const std::set<std::string> accounts =
+      options.accepts_lost_acls ? std::set<std::string>() : exported_accounts_with_acls(options.directory);
+  if (!accounts.empty()) {
+    const Error refusal{ErrorCode::invalid_operation, "nothing was imported. " + describe_lost_acls(accounts)};
+    (void)session.console().report("import", refusal, /*hint=*/"");
+    return ExitCode::negative;
+  }
   // Before the instance opens, because that may create an SQLite file.
   const ScopedUmask umask(mask_of_host_path(options.directory));
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {

@@ -52,6 +52,8 @@ void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_com
                              [&session, options] { return run_import(session, *options); });
   in->add_option("DIR", options->directory, "local directory to read")->required();
   in->add_option("PATH", options->path, "directory in the tree, created if missing (default: /)");
+  in->add_flag("--accept-lost-acls", options->accepts_lost_acls,
+               "confirm that OpenViking's access rules must be set again");
   CLI::App* out = add_command("export", "copy the contents of a directory of the tree to a local directory",
                               "examples:\n  ragfs --root s3://bucket/prefix export / ./backup\n"
                               "To resume, repeat the command. It skips finished files and deletes nothing.",
