@@ -29,16 +29,16 @@ class LockScenario : public LockWorld {
     acquire(kA, file_lock_);
   }
   void upstream_removes_its_tree_during_the_search() { check(acquire_during_a_removal_by_upstream(file_lock_)); }
-  void upstream_removes_its_tree_during_the_search_of_a_mutex() { check(acquire_during_a_removal_by_upstream(mutex_)); }
-  void upstream_locks_the_removed_mutex() {
-    const Held held = acquire_during_a_removal_by_upstream(mutex_);
-    EXPECT_TRUE(acquire_as_upstream(tree_lock_.front()));
+  void upstream_locks_the_removed_file() {
+    const Held held = acquire_during_a_removal_by_upstream(file_lock_);
+    EXPECT_TRUE(acquire_as_upstream(file_lock_.front()));
     release(held);
   }
+  bool removed_mutex_passes_its_check() { return check(acquire_during_a_removal_by_upstream(mutex_)); }
   void upstream_writes_during_the_search() {
     const std::vector<LockRequest> files = {of_lock_set(file_, false), of_lock_set("/m/a/d/g", false)};
     const Held first = acquire(kA, files);
-    EXPECT_TRUE(increment(first, file_));
+    for (const LockRequest& file : files) EXPECT_TRUE(increment(first, file.path));
     release(first);
     const Held tree = acquire_as_upstream(tree_lock_.front());
     interrupt({kA, Verb::get, tree_key_}, [&] {
@@ -108,8 +108,9 @@ class LockScenario : public LockWorld {
   // --- Renewals and adoptions ---
 
   void holder_checks_after_the_adoption_of_a_shared_file() {
-    const Held held = acquire(kA, file_lock_);
-    const Held second = acquire(kA, file_lock_, held);
+    const Held outer = acquire(kA, mutex_);
+    const Held held = acquire(kA, file_lock_, outer);
+    const Held second = acquire(kA, file_lock_, outer);
     hand_off(second);
     EXPECT_TRUE(adopt(kB, handoff_of(second)));
     check(held);
@@ -261,6 +262,10 @@ class LockScenario : public LockWorld {
   std::deque<std::pair<RequestEvent, std::function<void()>>> interruptions_;
 };
 
+TEST(LockSimulationOfAMutex, NoticesARemovalByUpstreamAtItsFirstCheck) {
+  EXPECT_FALSE(LockScenario(kFixedSeed, LogKind::ring).removed_mutex_passes_its_check());
+}
+
 enum class Found : uint8_t { by_scenarios, also_at_random };
 
 struct LockRule {
@@ -276,8 +281,7 @@ std::vector<LockRule> lock_rules() {
       {"search_reads_store", "overlap", {&S::upstream_locks_a_tree_after_a_search}, Found::also_at_random},
       {"token_is_read_from_store",
        "",
-       {&S::upstream_removes_its_tree_during_the_search, &S::upstream_removes_its_tree_during_the_search_of_a_mutex,
-        &S::upstream_locks_the_removed_mutex}},
+       {&S::upstream_removes_its_tree_during_the_search, &S::upstream_locks_the_removed_file}},
       {"revalidation_follows_search", "lost update", {&S::upstream_writes_during_the_search}},
       {"nested_lock_checks_outer", "overlap", {&S::outer_lock_is_removed_before_the_nested_one}},
       {"outer_lock_outlasts_skipped_search",
