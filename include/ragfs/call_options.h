@@ -50,12 +50,12 @@ struct CreationHints {
 // condition of a first attempt. If that condition fails, the write must go on as if the state were `unknown`.
 struct CachedTarget {
   enum class State : uint8_t {
-    not_exclusive,  // other programs may write the storage, as in an upgrade period; also if there is no cache
-    unknown,        // in this state and the following ones, the mount is exclusive
+    untrusted,  // the write gets no added condition, as without a cache or a working log, or in an upgrade period
+    unknown,    // in this state and the following ones, the write may get a condition
     absent,
     file,
   };
-  State state = State::not_exclusive;
+  State state = State::untrusted;
   std::string version = {};  // the FileMeta::version of a `file`, never empty
 };
 

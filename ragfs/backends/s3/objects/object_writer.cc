@@ -192,7 +192,7 @@ Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, P
 
 bool ObjectWriter::can_put_over_known_state(const TrackedCall& call, const Bucket::Put& put,
                                             const CachedTarget& cached) const {
-  if (cached.state == CachedTarget::State::not_exclusive || call.condition.is_set()) return false;
+  if (cached.state == CachedTarget::State::untrusted || call.condition.is_set()) return false;
   if (!put.options.may_drop_condition) return false;  // a lock file
   // A late copy cannot complete a multipart upload again.
   if (put.source != nullptr || put.size() > bucket_.config().part_bytes) return false;
