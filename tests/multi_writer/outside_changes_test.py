@@ -189,14 +189,21 @@ def test_writes_of_upstreams_module(backend, request, tmp_path):
 
 
 @pytest.mark.integration
-def test_a_read_of_an_old_entry_sends_no_more_requests_than_upstream(minio):
+@pytest.mark.parametrize("call", ["read", "stat"])
+def test_an_old_entry_needs_no_more_requests_than_upstream(minio, call):
     plugin, parameters = new_s3_tree(minio)
-    expected = {"same": b"old", "changed": b"new", "removed": None}
+    expected = {"same": b"old", "changed": b"longer", "removed": None}
     put_objects(minio, {f"{parameters['prefix']}/{name}/f": "old" for name in expected})
 
     def requests_of(node: Node, name: str) -> int:
         proxy.requests.clear()
-        assert node.content(f"/local/{name}/f") == expected[name]
+        if call == "read":
+            assert node.content(f"/local/{name}/f") == expected[name]
+        elif expected[name] is None:
+            with pytest.raises(RuntimeError, match="NotFound"):
+                node.call("stat", f"/local/{name}/f")
+        else:
+            assert node.call("stat", f"/local/{name}/f")["size"] == len(expected[name])
         return sum(".ragfs-s3-" not in request.path for request in proxy.requests)
 
     with S3Proxy(minio) as proxy:
@@ -204,7 +211,7 @@ def test_a_read_of_an_old_entry_sends_no_more_requests_than_upstream(minio):
         with Node(tree, cache={"scan_requests_per_minute": 0}) as ours:
             for name in expected:
                 ours.wait_for_hit(f"/local/{name}/f", b"old")
-            put_objects(minio, {f"{parameters['prefix']}/changed/f": "new"})
+            put_objects(minio, {f"{parameters['prefix']}/changed/f": "longer"})
             send(minio, Request("DELETE", f"/tree/{parameters['prefix']}/removed/f", {}, {}))
             time.sleep(1)
             counts = {name: requests_of(ours, name) for name in expected}

@@ -385,7 +385,14 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 
 ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
   if (!may_answer_stat(ctx, target.path)) return {};
-  const Found file = find(ctx, target, ObjectKind::file);
+  LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  // In an object store, a version check and a stat are the same request, so send it once even if the file has changed.
+  if (lookup.unconfirmed && mount_.backend().traits().has_prefix_directories() && !listed_version(ctx, target)) {
+    Result<FileInfo> info = replies_.revalidate_by_stat(ctx, target, *lookup.unconfirmed);
+    if (!info && info.error().code != ErrorCode::not_found) return {std::nullopt, true, info.error()};
+    return {CachedStat(std::in_place, std::move(info)), true};
+  }
+  const Found file = accept(ctx, target, std::move(lookup));
   if (file.error && file.error->code == ErrorCode::timeout) return {std::nullopt, file.waited, file.error};
   if (file.error) return {CachedStat(std::in_place, std::unexpected(*file.error)), file.waited};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
@@ -404,7 +411,7 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
   FoundStat cached = stat_from_cache(ctx, target);
-  if (cached.timeout) return std::unexpected(*std::move(cached.timeout));
+  if (cached.failure) return std::unexpected(*std::move(cached.failure));
   if (!cached.answer) return load_stat(ctx, path);
   count_served_stat(cached.waited);
   return *std::move(cached.answer);
@@ -430,7 +437,7 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   }
   const CachePath target = mount_.cache_path(path);
   const FoundStat cached = stat_from_cache(ctx, target);
-  if (cached.timeout) return std::unexpected(*cached.timeout);
+  if (cached.failure) return std::unexpected(*cached.failure);
   if (cached.answer) {
     count_served_stat(cached.waited);
     return cached.answer->has_value();

@@ -38,7 +38,7 @@ class ReadPath {
   struct FoundStat {
     CachedStat answer;
     bool waited = false;
-    std::optional<Error> timeout = {};
+    std::optional<Error> failure = {};  // of the revalidation; a second request would only fail again
   };
 
   // `prefetcher` may be nullptr.

@@ -139,22 +139,39 @@ Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePat
   const ReadStart start = core_.fills().begin_fill(target, ctx.deadline);
   const FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
   const Reply reply = reply_of(start.stamp, version);
-  if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start, ObjectKind::file)) {
-    return Revalidation::renewed;
-  }
+  if (renew_or_mark(ctx, target, entry, start, reply)) return Revalidation::renewed;
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
   const bool is_removed = !version && version.error().code == ErrorCode::not_found;
-  const Revalidation outcome = is_removed ? Revalidation::removed : Revalidation::rejected;
+  return is_removed ? Revalidation::removed : Revalidation::rejected;
+}
+
+Result<FileInfo> ReplyChecker::revalidate_by_stat(const Context& ctx, const CachePath& target, const CacheHit& entry) {
+  const ReadStart start = core_.fills().begin_fill(target, ctx.deadline);
+  Result<FileInfo> info = mount_.backend().stat(ctx, target.path);
+  Reply reply{start.stamp, Finding::directory};
+  if (!info) {
+    reply.finding = finding_of(info.error());
+  } else if (!info->is_dir()) {
+    reply = {start.stamp, Finding::file, info->version_hash};
+  }
+  renew_or_mark(ctx, target, entry, start, reply);
+  return info;
+}
+
+bool ReplyChecker::renew_or_mark(const Context& ctx, const CachePath& target, const CacheHit& entry,
+                                 const ReadStart& start, const Reply& reply) {
+  if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start, ObjectKind::file)) return true;
+  if (reply.finding == Finding::nothing) return false;
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) {
     const bool has_other_version = reply.version_hash != 0 && reply.version_hash != hash64(entry.envelope.info.version);
     if (has_other_version || reply.finding == Finding::absent) outside_.defer(target, entry);
-    return outcome;
+    return false;
   }
   Objects stale;
   compare_file(ctx, target, reply, entry, stale);
   compare_ancestors(ctx, target, reply, stale);
   mark(target, stale);
-  return outcome;
+  return false;
 }
 
 Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {

@@ -42,6 +42,9 @@ class ReplyChecker {
   // Asks the backend for the version of the cached file `entry`, and renews the entry if the version is unchanged.
   // Errors: the backend's, if the reply says nothing about the file.
   Result<Revalidation> revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry);
+  // Like revalidate(), but asks for the attributes, so that one request also answers a stat of a file that has changed.
+  // The backend's stat() must report versions. Errors: the backend's.
+  Result<FileInfo> revalidate_by_stat(const Context& ctx, const CachePath& target, const CacheHit& entry);
 
   // For a caller that reads a file itself: begin_read() precedes the read, and check_read() follows it.
   struct PendingRead {
@@ -68,6 +71,9 @@ class ReplyChecker {
 
   static Finding finding_of(const Error& error);
   static Reply reply_of(Stamp start, const FlaggedResult<std::string>& version);
+  // Renews `entry` and returns true if `reply` confirms it. Otherwise marks the entries that `reply` contradicts.
+  bool renew_or_mark(const Context& ctx, const CachePath& target, const CacheHit& entry, const ReadStart& start,
+                     const Reply& reply);
   // True if the backend's reply contradicts `listed`, the path's attributes in the cached listing of its parent.
   static bool contradicts(const Reply& reply, const FileInfo& listed);
 

@@ -388,7 +388,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   // If the caller wants only the start of the file, look up the file's size, because a small file is read and cached as
   // a whole. The size usually comes from the cached listing in which grep has found the file.
   const auto stat = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : ReadPath::FoundStat();
-  if (stat.timeout) return std::unexpected(*stat.timeout);
+  if (stat.failure) return std::unexpected(*stat.failure);
   const CachedStat& info = stat.answer;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
