@@ -16,6 +16,18 @@
 namespace ragfs {
 namespace {
 
+constexpr std::string_view kSpace = " \t\r\n\v\f";
+
+// Returns the first lines of `text` that are long enough for a key. Tools such as `xxd -p` wrap one over several lines.
+std::string_view lines_of_first_key(std::string_view text) {
+  size_t digits = 0;
+  size_t end = 0;
+  for (; end < text.size() && (text[end] != '\n' || digits < 2 * SecretKey::kBytes); ++end) {
+    if (!kSpace.contains(text[end])) ++digits;
+  }
+  return text.substr(0, end);
+}
+
 // No account has this name, so the ID reveals nothing about the key of an account.
 RootKeyId id_of_root(const SecretKey& root) {
   const SecretKey derived = derive_account_key(root, "/root_key_id").value_or(SecretKey());
@@ -33,13 +45,12 @@ KeyRing::KeyRing(const SecretKey& root, uint8_t key_source, size_t max_cached_ke
 
 Result<KeyRing::KeyList> KeyRing::parse_roots(std::string_view text) {
   constexpr size_t kMaxRootKeys = 256;
-  constexpr std::string_view kSpace = " \t\r\n";
   KeyList roots;
   do {
     text.remove_prefix(std::min(text.find_first_not_of(kSpace), text.size()));
-    const std::string_view line = text.substr(0, text.find('\n'));
-    text.remove_prefix(line.size());
-    RAGFS_ASSIGN_OR_RETURN(const SecretKey root, parse_root_key(line));
+    const std::string_view lines = lines_of_first_key(text);
+    text.remove_prefix(lines.size());
+    RAGFS_ASSIGN_OR_RETURN(const SecretKey root, parse_root_key(lines));
     if (roots.size() == kMaxRootKeys) return fail(ErrorCode::config, fmt::format("more than {} keys", kMaxRootKeys));
     roots.push_back(Key{id_of_root(root), root});
   } while (text.find_first_not_of(kSpace) != std::string_view::npos);
@@ -165,20 +176,21 @@ Result<Bytes> KeyRing::open(std::span<const std::string_view> accounts, std::str
 }
 
 Result<SecretKey> parse_root_key(std::string_view text) {
-  const size_t first = text.find_first_not_of(" \t\r\n");
-  const size_t last = text.find_last_not_of(" \t\r\n");
-  const std::string_view digits =
-      first == std::string_view::npos ? std::string_view() : text.substr(first, last - first + 1);
   const auto invalid_key = [] {
     return fail(ErrorCode::config,
-                "the root key must be 64 hexadecimal digits; generate one with `openssl rand -hex 32`");
+                "the root key must be 64 hexadecimal digits; if no file is encrypted yet, generate one with "
+                "`openssl rand -hex 32`");
   };
-  if (digits.size() != 2 * SecretKey::kBytes) return invalid_key();
   SecretKey key;
   for (size_t i = 0; i < SecretKey::kBytes; ++i) {
-    const char* const pair = digits.data() + 2 * i;
+    // OpenViking reads the key with Python's bytes.fromhex(), which skips white space between the pairs.
+    text.remove_prefix(std::min(text.find_first_not_of(kSpace), text.size()));
+    if (text.size() < 2) return invalid_key();
+    const char* const pair = text.data();
     if (std::from_chars(pair, pair + 2, key.data()[i], 16).ptr != pair + 2) return invalid_key();
+    text.remove_prefix(2);
   }
+  if (text.find_first_not_of(kSpace) != std::string_view::npos) return invalid_key();
   return key;
 }
 
