@@ -125,7 +125,8 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   if (parameters.value("exclusive", nlohmann::json()) == true && instance_.config().cache.shared) {
     return fail(ErrorCode::config, "exclusive has no effect with cache.shared; remove one of them");
   }
-  RAGFS_RETURN_IF_ERROR(resolve_null_prefix(config));
+  RAGFS_ASSIGN_OR_RETURN(const std::string place, resolve_null_prefix(config));
+  if (!place.empty()) warn(fmt::format("{}: {}", config.path, place));
   if (options_.git.s3) {
     const auto snapshots = snapshot_directory(config, options_.git.s3->bucket, options_.git.s3->prefix);
     if (snapshots) config.bypass_prefixes.push_back(*snapshots);

@@ -9,7 +9,7 @@
 
 namespace ragfs {
 
-// Call this after reading the prefix. The module receives Python's None as the text "None", so that text counts too.
+// Call this after reading the prefix. The text "None" counts too, because the module of 0.7 has read it as null.
 inline void mark_null_prefix(S3Section& s3, bool is_null, bool is_backup) {
   if (is_null) s3.prefix = is_backup ? "null" : "None";
   s3.prefix_is_null = is_null || s3.prefix == "None";

@@ -124,7 +124,8 @@ Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount
 }
 
 Result<OpenedMount> Instance::open_mount(MountConfig mount) const {
-  RAGFS_RETURN_IF_ERROR(resolve_null_prefix(mount));
+  RAGFS_ASSIGN_OR_RETURN(const std::string place, resolve_null_prefix(mount));
+  if (!place.empty()) log_->write(LogLevel::warn, fmt::format("{}: {}", mount.path, place));
   RAGFS_RETURN_IF_ERROR(check_cache_not_served(config_.cache, mount));
   RAGFS_ASSIGN_OR_RETURN(auto backend, open_backend(mount));
   if (!mount.durability.empty()) {

@@ -341,8 +341,23 @@ void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
   config.encryption = {};
 }
 
+// Names the place that each null prefix selects. The later checks report a search that fails.
+void report_null_prefixes(const Config& config, std::vector<Finding>& findings) {
+  const auto report = [&](const std::string& subject, MountConfig storage) {
+    storage.waits_for_outages = false;
+    const std::string place = resolve_null_prefix(storage).value_or("");
+    if (!place.empty()) findings.push_back({subject, place});
+  };
+  for (const MountConfig& mount : config.mounts) {
+    report("mount " + mount.path, mount);
+    for (const MountConfig& backup : mount.backups)
+      report(fmt::format("backup {}:{}", mount.path, backup.name), backup);
+  }
+}
+
 void check_openviking_storage(Config config, std::vector<Finding>& findings) {
   if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
+  report_null_prefixes(config, findings);
   skip_unavailable_storage(config, findings);
   if (check_backends(config, findings)) check_new_instance(config, findings);
 }

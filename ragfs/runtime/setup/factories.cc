@@ -254,8 +254,8 @@ Result<void> check_provider_available(const CacheConfig& cache) {
   return provider_descriptor(cache.provider).check_available(cache);
 }
 
-Result<void> resolve_null_prefix(MountConfig& mount) {
-  if (!mount.s3.prefix_is_null) return {};
+Result<std::string> resolve_null_prefix(MountConfig& mount) {
+  if (!mount.s3.prefix_is_null) return "";
   if constexpr (feature::kS3.built) {
     RAGFS_ASSIGN_OR_RETURN(const s3::S3Config config, s3_config_of(mount));
     RAGFS_ASSIGN_OR_RETURN(const std::unique_ptr<s3::S3Backend> backend, s3::S3Backend::open(config));
@@ -264,7 +264,10 @@ Result<void> resolve_null_prefix(MountConfig& mount) {
     if (is_at_root) mount.s3.prefix.clear();
   }
   mount.s3.prefix_is_null = false;
-  return {};
+  const std::string& prefix = mount.s3.prefix;
+  return fmt::format("the null prefix has selected {} of the bucket {}; set the prefix to \"{}\" to keep that place",
+                     prefix.empty() ? "the root" : "the directory " + prefix + "/", mount.s3.bucket,
+                     prefix.empty() ? "" : prefix + "/");
 }
 
 Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const CacheConfig& cache,

@@ -48,9 +48,9 @@ std::vector<std::string> available_providers();
 Result<void> check_provider_available(const CacheConfig& cache);
 
 // If the prefix of an S3 mount or backup was null in ov.conf, sets it to the place that holds the files
-// (null_prefix.h). open_backend() does this too, so only a caller that uses the prefix afterwards needs it. Errors:
-// config if both places hold files; those of the store.
-Result<void> resolve_null_prefix(MountConfig& mount);
+// (null_prefix.h), and returns a sentence that names the place. Otherwise returns "". open_backend() does this too, but
+// keeps the result to itself. Errors: config if both places hold files; those of the store.
+Result<std::string> resolve_null_prefix(MountConfig& mount);
 
 // Queues in Redis use `redis`, or else a new client for the server in `cache`. Errors: config if the backend type is
 // unknown or not in this build; those of the backend, such as a missing directory.

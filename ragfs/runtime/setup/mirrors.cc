@@ -43,9 +43,11 @@ Result<std::shared_ptr<Backend>> open_other_storage(Backend& primary, const Moun
 }
 
 Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount, MountConfig backup,
-                                             OnOutage on_outage) {
+                                             OnOutage on_outage, Log* log) {
   backup.waits_for_outages = on_outage == OnOutage::wait;
-  RAGFS_RETURN_IF_ERROR(resolve_null_prefix(backup));
+  RAGFS_ASSIGN_OR_RETURN(const std::string place, resolve_null_prefix(backup));
+  if (log != nullptr && !place.empty())
+    log->write(LogLevel::warn, "backup " + mount.path + ":" + backup.name + ": " + place);
   RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
   if (!overlaps) return open_other_storage(primary.backend(), backup);
   return fail(ErrorCode::invalid_data,
@@ -83,8 +85,8 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
         .name = backup.name,
         .type = backup.type,
         .detail = detail_of(backup),
-        .open_backend = [primary, config,
-                         backup](OnOutage on_outage) { return open_backup(*primary, config, backup, on_outage); },
+        .open_backend = [primary, config, backup, log](
+                            OnOutage on_outage) { return open_backup(*primary, config, backup, on_outage, log.get()); },
         .can_wait_for_outages = backup.type == "s3fs",
         .open_placeholder = [database] { return placeholder_for_missing(database); },
         .keys = backup.encrypted ? keys : nullptr,
