@@ -14,8 +14,8 @@ namespace ragfs {
 namespace {
 
 std::string quote_text(const std::string& text) {
-  std::string out = "\"";
-  for (const char c : escape_variables(text)) {
+  std::string out = fmt::format("{}\"", literal_tag_for(text));
+  for (const char c : text) {
     if (c == '"' || c == '\\') {
       out += '\\';
       out += c;

@@ -66,7 +66,8 @@ struct Converter {
       case YAML::NodeType::Scalar:
         node.kind = Node::Kind::scalar;
         node.text = from.Scalar();
-        node.quoted = from.Tag() == "!";  // the tag that yaml-cpp gives a quoted scalar
+        node.is_literal = from.Tag() == "tag:yaml.org,2002:str";
+        node.quoted = node.is_literal || from.Tag() == "!";  // the tag that yaml-cpp gives a quoted scalar
         return node;
       case YAML::NodeType::Sequence:
         node.kind = Node::Kind::sequence;
@@ -87,7 +88,12 @@ struct QuotedScalar {
   bool holds_key = false;  // its text looks like `key: value`
 };
 
-// Records the line on which the value of the most recent document begins, and the most recent scalar if it is quoted.
+bool holds_key(std::string_view text) {
+  return text.contains(": ") || text.contains(":\t") || text.contains(":\n") || text.ends_with(':');
+}
+
+// Records the line on which the value of the most recent document begins, the most recent scalar if it is quoted, and
+// the first scalars that hold a key.
 class DocumentLines final : public YAML::EventHandler {
  public:
   void OnDocumentStart(const YAML::Mark&) override { line_ = 0; }
@@ -97,7 +103,11 @@ class DocumentLines final : public YAML::EventHandler {
   void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string& text) override {
     record(mark);
     quoted_.reset();
-    if (tag != "?") quoted_ = QuotedScalar{.start = mark, .holds_key = text.contains(": ")};  // "?" marks a plain one
+    if (tag == "?") return;  // a plain scalar
+    quoted_ = QuotedScalar{.start = mark, .holds_key = holds_key(text)};
+    if (!quoted_->holds_key) return;
+    if (!with_key_) with_key_ = mark;
+    if (!with_key_and_break_ && text.contains('\n')) with_key_and_break_ = mark;
   }
   void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
     record(mark);
@@ -109,6 +119,8 @@ class DocumentLines final : public YAML::EventHandler {
   void OnMapEnd() override {}
   int line() const { return line_ == 0 ? 1 : line_; }
   const std::optional<QuotedScalar>& last_quoted() const { return quoted_; }
+  const std::optional<YAML::Mark>& first_with_key() const { return with_key_; }
+  const std::optional<YAML::Mark>& first_with_key_and_break() const { return with_key_and_break_; }
 
  private:
   void record(const YAML::Mark& mark) {
@@ -116,6 +128,8 @@ class DocumentLines final : public YAML::EventHandler {
   }
   int line_ = 0;
   std::optional<QuotedScalar> quoted_;
+  std::optional<YAML::Mark> with_key_;
+  std::optional<YAML::Mark> with_key_and_break_;
 };
 
 struct YamlScan {
@@ -154,6 +168,39 @@ std::unexpected<Error> yaml_error(std::string_view file, const YAML::Mark& mark,
   return fail(ErrorCode::config, fmt::format("{}:{}:{}: not valid YAML: {}", file, line, column, reason));
 }
 
+// Two stray quotes, or too much indentation below `>`, are valid YAML, but turn the keys of those lines into text.
+// `suspect` is the first scalar that holds a key.
+Result<void> check_no_keys_in_values(const std::string& text, std::string_view file, const YAML::Mark& suspect) {
+  constexpr std::string_view kAdvice = "check its quotes, and the indentation of the next lines";
+  if (text.contains('\0')) {  // The lines of such a text cannot be doubled byte by byte.
+    return fail(ErrorCode::config, fmt::format("{}:{}: this value contains a key; {}. If it is right: {}", file,
+                                               suspect.line + 1, kAdvice, kNulBytesAdvice));
+  }
+  // The parser turns a single line break in a value into a space, but keeps one of two.
+  std::string doubled;
+  for (const char c : text) doubled.append(c == '\n' ? 2 : 1, c);
+  YamlScan scan;
+  scan_yaml(doubled, scan);
+  const std::optional<YAML::Mark>& start = scan.lines.first_with_key_and_break();
+  if (!start) return {};
+  return fail(ErrorCode::config, fmt::format("{}:{}: this value spans several lines and contains a key; {}", file,
+                                             start->line / 2 + 1, kAdvice));
+}
+
+// For UTF-16 and UTF-32 in either byte order, where a line ending is a pair of bytes of which one is NUL.
+bool has_lone_wide_return(std::string_view text) {
+  bool follows_return = false;
+  for (size_t at = 0; at + 1 < text.size(); at += 2) {
+    if (text[at] == '\0' && text[at + 1] == '\0') continue;
+    const auto is = [&](char c) {
+      return (text[at] == c && text[at + 1] == 0) || (text[at] == 0 && text[at + 1] == c);
+    };
+    if (follows_return && !is('\n')) return true;
+    follows_return = is('\r');
+  }
+  return false;
+}
+
 Result<void> check_yaml_syntax(const std::string& text, std::string_view file) {
   YamlScan scan;
   scan_yaml(text + "\n", scan);  // with the line break, the parser reports where a quote without an end begins
@@ -165,7 +212,10 @@ Result<void> check_yaml_syntax(const std::string& text, std::string_view file) {
     return fail(ErrorCode::config,
                 fmt::format("{}:{}: a second document begins; one is expected", file, scan.lines.line()));
   }
-  if (!scan.error) return {};
+  if (!scan.error) {
+    const std::optional<YAML::Mark>& suspect = scan.lines.first_with_key();
+    return suspect ? check_no_keys_in_values(text, file, *suspect) : Result<void>();
+  }
   const YAML::Mark& mark = scan.error->mark;
   std::string reason = scan.error->msg.substr(0, scan.error->msg.find(": "));  // the rest quotes the file
   if (quoted && quoted->holds_key)
@@ -227,6 +277,9 @@ Result<Node> parse_document(std::string_view text, std::string_view file) {
     for (size_t i = 0; i < yaml.size(); ++i) {
       if (yaml[i] == '\r' && yaml[i + 1] != '\n') yaml[i] = '\n';
     }
+  } else if (has_lone_wide_return(text)) {
+    return fail(ErrorCode::config,
+                fmt::format("{}: a line ends with a carriage return alone, and {}", file, kNulBytesAdvice));
   }
   RAGFS_RETURN_IF_ERROR(check_yaml_syntax(yaml, file));
   try {

@@ -23,6 +23,7 @@ struct Node {
   Kind kind = Kind::null;
   std::string text;                // of a scalar
   bool quoted = false;             // a quoted scalar is a string even if it looks like a number
+  bool is_literal = false;         // the scalar has the tag !!str (variables.h)
   int line = 0;                    // 1-based
   std::vector<Node> items;         // of a sequence
   std::vector<NodeEntry> entries;  // of a map, in the order of the file; keys are unique

@@ -412,10 +412,12 @@ class Translator {
     level = values_.text("log.level", level);
     for (char& c : level) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
     if (level == "warning") level = "warn";
-    if (level == "trace") level = "debug";
-    if (level == "critical") level = "error";
+    if (level == "trace" || level == "notset") level = "debug";
+    if (level == "critical" || level == "fatal") level = "error";
     const KeyNames levels = {"debug", "info", "warn", "error", "off"};
-    if (std::ranges::count(levels, level) == 0) values_.reject("log.level", "one of DEBUG, INFO, WARNING, ERROR");
+    if (std::ranges::count(levels, level) > 0) return;
+    level = "info";  // as OpenViking does
+    values_.warn("log.level", "counts as INFO, because it is none of DEBUG, INFO, WARNING, ERROR");
   }
 
   const JsonDocument& conf_;

@@ -147,18 +147,19 @@ std::string variable_problem(const Field& field, const std::string& text) {
   const std::string written = has_braces ? fmt::format("${{{}}}", name) : fmt::format("${}", name);
   if (names_variable) return fmt::format("{} is not allowed; write only the name of the variable, {}", written, name);
   return fmt::format(
-      "the variable {} is not expanded, because only ov.conf has variables; write its value, or write ${} for the "
-      "literal text {}",
-      name, written, written);
+      "the variable {} is not expanded, because only ov.conf has variables; write its value, or put !!str before the "
+      "whole value for the literal text {}",
+      name, written);
 }
 
 // Like parse_field(), with the rules for the text of a YAML value, which may be a list.
-void parse_yaml_field(const Field& field, Node value, const std::string& key, void* member, ParseReport& report) {
-  for (Node& scalar : value.items.empty() ? std::span(&value, 1) : std::span(value.items)) {
+void parse_yaml_field(const Field& field, const Node& value, const std::string& key, void* member,
+                      ParseReport& report) {
+  for (const Node& scalar : value.items.empty() ? std::span(&value, 1) : std::span(value.items)) {
     if (scalar.text.contains('\0')) return report.add_error(scalar.line, key, "contains a NUL byte");
+    if (scalar.is_literal) continue;
     const std::string problem = variable_problem(field, scalar.text);
     if (!problem.empty()) return report.add_error(scalar.line, key, problem);
-    scalar.text = unescape_variables(scalar.text);
   }
   parse_field(field, value, key, member, report);
 }

@@ -70,7 +70,21 @@ TEST(ConfigSpellings, AQuoteWithoutAnEndIsASyntaxErrorAtItsLine) {
   expect_outcome(std::string(kStart) + "log:\n\tlevel: warn\n", "indent with spaces");
 }
 
-TEST(ConfigSpellings, VariablesInYamlAreErrorsUnlessEscaped) {
+TEST(ConfigSpellings, AValueCannotSwallowTheKeysOfOtherLines) {
+  const std::string start = std::string(kStart) + "    cache:\n      namespace: ";
+  for (const char* rest : {"\"team\n    encryption:\n      root_key_file: /key\"\n",
+                           "'team\r\n    encryption:\r\n      root_key_file: /key # the admins'\r\n",
+                           "\"team\\\n    encryption: {root_key_file: /key} # \"",
+                           ">\n        team\n        encryption:\n          root_key_file: /key\n",
+                           ">-\n        encryption: {root_key_file: /key}\n", "|\n        encryption:\n"}) {
+    expect_outcome(start + rest, "/etc/f:5: this value spans several lines and contains a key");
+    expect_outcome(as_utf16(start + rest, false), "/etc/f:5: this value contains a key");
+  }
+  expect_outcome(with_mount("type: localfs, local_dir: '/notes: 2024'"), "\"/notes: 2024\"");
+  expect_outcome(with_mount("type: localfs, local_dir: '/my\n  notes'"), "\"/my notes\"");
+}
+
+TEST(ConfigSpellings, VariablesInYamlAreErrorsUnlessTagged) {
   const auto with_prefix = [](const std::string& prefix) {
     return "storage:\n  agfs:\n    mounts:\n    - path: /\n      type: s3fs\n      s3:\n        bucket: b\n"
            "        prefix: " +
@@ -79,13 +93,17 @@ TEST(ConfigSpellings, VariablesInYamlAreErrorsUnlessEscaped) {
   for (const char* prefix : {"p/${STAGE}", "'p/${STAGE}'", "${STAGE:-dev}/p", "p/$STAGE/q"}) {
     expect_outcome(with_prefix(prefix), ":8: storage.agfs.mounts[0].s3.prefix: the variable STAGE is not expanded");
   }
-  expect_outcome(with_prefix("p/${STAGE}"), "write $${STAGE} for the literal text ${STAGE}");
+  expect_outcome(with_prefix("p/${STAGE}"), "put !!str before the whole value for the literal text ${STAGE}");
   expect_outcome(with_cache_line("bypass_prefixes: [/a, /$user]"), "the variable user is not expanded");
   expect_outcome(with_cache_line("sdk_concurrency: ${THREADS}"), "the variable THREADS is not expanded");
   expect_outcome(with_cache_line("redis: {password_env: $PW}"), "write only the name of the variable, PW");
+  expect_outcome(with_cache_line("bypass_prefixes: [/a, !!str /$user]"), R"(["/a", !!str "/$user"])");
   EXPECT_FALSE(outcome_of(with_cache_line("redis: {password_env: a$hunter2}")).contains("hunter2"));
-  for (const auto& [written, meant] :
-       {std::pair("p/$${STAGE}", "p/${STAGE}"), {"$$$A", "$$A"}, {"5$/$$/$1", "5$/$$/$1"}}) {
+  for (const auto& [written, meant] : {std::pair("!!str p/${STAGE}", "p/${STAGE}"),
+                                       {"!!str '$A$$B'", "$A$$B"},
+                                       {"c$$d", "c$$d"},
+                                       {"$${A}", "$${A}"},
+                                       {"5$/$$/$1", "5$/$$/$1"}}) {
     const auto config = parse_config(with_prefix(written), "/etc/f");
     ASSERT_TRUE(config) << config.error().message;
     EXPECT_EQ(config->mounts[0].s3.prefix, meant);
@@ -135,9 +153,15 @@ TEST(ConfigSpellings, Encodings) {
   const std::string json = R"({"storage": {"workspace": "/w"}})";
   for (const bool is_big_endian : {false, true}) {
     EXPECT_EQ(outcome_of(as_utf16(yaml, is_big_endian)), outcome_of(yaml));
+    EXPECT_EQ(outcome_of(as_utf16("# a comment\r\n" + yaml, is_big_endian)), outcome_of(yaml));
+    expect_outcome(
+        as_utf16(std::string(kStart) + "# a comment\r    encryption: {root_key_file: /key}\n", is_big_endian),
+        "carriage return alone");
     expect_outcome(as_utf16(json, is_big_endian), "save it as UTF-8");
     expect_outcome(as_utf16(json, is_big_endian).substr(2), "save it as UTF-8");
   }
+  // One byte of U+4E0D is that of a carriage return.
+  EXPECT_EQ(outcome_of(as_utf16(yaml + "# ", false) + "\x0D\x4E\x0D\x4E"), outcome_of(yaml));
   expect_outcome("{\"a\": \"caf\xE9\"}", "save the file as UTF-8");
   expect_outcome(std::string(kStart) + "# the key" + std::string(64, '\0'), "it is damaged");
 }
@@ -171,6 +195,10 @@ TEST(ConfigSpellings, OvConfHasTheDefaultsOfOpenViking) {
                    "params": {"endpoints": [")" +
                        std::string(written) + "\"]}}}",
                    "[\"" + std::string(meant) + "\"]");
+  }
+  for (const auto& [written, meant] :
+       {std::pair("FATAL", "error"), {"NOTSET", "debug"}, {"", "info"}, {"verbose", "info"}, {" INFO", "info"}}) {
+    expect_outcome(R"({"log": {"level": ")" + std::string(written) + "\"}}", "level: " + std::string(meant));
   }
   expect_outcome(R"({"storage": {"workspace": ""}})", '"' + (std::filesystem::current_path() / "viking").string());
 }

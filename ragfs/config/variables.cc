@@ -47,18 +47,6 @@ std::string_view first_variable(std::string_view value) {
   return "";
 }
 
-std::string escape_variables(std::string_view text) {
-  std::string value;
-  for (size_t at = 0; at < text.size(); ++at) value.append(is_variable_at(text, at) ? 2 : 1, text[at]);
-  return value;
-}
-
-std::string unescape_variables(std::string_view value) {
-  std::string text;
-  for (size_t at = 0; at < value.size(); ++at) {
-    if (value[at] != '$' || !is_variable_at(value, at + 1)) text += value[at];
-  }
-  return text;
-}
+std::string_view literal_tag_for(std::string_view text) { return first_variable(text).empty() ? "" : "!!str "; }
 
 }  // namespace ragfs

@@ -107,6 +107,12 @@ def test_aliases(server):
     assert (status, headers["Content-Length"], body) == (200, "4", b""), "HEAD"
 
 
+def test_a_mount_request_has_no_variables(server):
+    for path in ("/$name", "/$$name"):
+        server.succeed("POST", "/api/v1/mount", {"fstype": "memfs", "path": path})
+    assert {"/$name", "/$$name"} <= {mount["path"] for mount in server.json("GET", "/api/v1/mounts")[1]["mounts"]}
+
+
 def test_searches(server):
     create_files(server)
     grep = {"path": "/memfs/d", "pattern": "needle", "recursive": True}

@@ -52,7 +52,7 @@ COMMON = {
     "encryption.enabled": TRUE + FALSE,
     "encryption.local.key_file": ["keys/root", "~/key", "link/../key", "${OV_STAGE}.key"],
     "git.enabled": TRUE + FALSE,
-    "log.level": ["warning", "Error", "CRITICAL", "warn"],
+    "log.level": ["warning", "Error", "CRITICAL", "warn", "FATAL", "NOTSET", "", "verbose"],
     "cache": [None, {"provider": "other"}, {"provider": "redis", "params": {"key_prefix": "p", "db": -1}}],
 }
 S3 = {
@@ -290,6 +290,16 @@ def test_an_empty_password_variable_means_no_password(modules, redis, tmp_path):
         check_read_alike(*modules, file, modules[0]("start", str(file)))
 
 
+def test_a_key_file_may_have_white_space_between_its_pairs(modules, tmp_path):
+    key = bytes(range(32))
+    conf = {"encryption": {"enabled": True, "local": {"key_file": "key"}}}
+    for number, text in enumerate([key.hex(" "), key.hex("\n", -30) + "\n"]):
+        file = new_file(tmp_path, f"case{number}", json.dumps(conf))
+        (file.parent / "key").touch(0o600)
+        (file.parent / "key").write_text(text)
+        check_read_alike(*modules, file, modules[0]("start", str(file)))
+
+
 def test_the_exceptions_name_their_cause(modules, tmp_path):
     theirs, ours = modules
     for number, (conf, module_refuses, command_refuses, cause) in enumerate(EXCEPTIONS):
@@ -338,6 +348,16 @@ def test_a_null_prefix_selects_the_place_that_holds_the_tree(modules, minio, tmp
         assert ours("read", "/local/a/f") == "old"
     assert succeeds("-c", null, "cat", "/local/a/f") == "old"
     assert objects_below(minio, "None/") == {}
+    for arguments in (["doctor"], ["ls", "/local"]):
+        result = ragfs("-c", null, *arguments)
+        assert "has selected the root of the bucket tree" in (result.stdout if "doctor" in arguments else result.stderr)
+
+    # A tree that only the command has written has none of OpenViking's own files.
+    empty_bucket(minio)
+    put_objects(minio, {"acme/resources/f": "old", ".ragfs-s3-epoch": "", "None/backend_meta.json": "{}"})
+    assert "two trees" in ragfs("-c", null, "cat", "/local/acme/resources/f", code=CONFIG_ERROR).stderr
+    assert send(minio, Request("DELETE", "/tree/acme/resources/f", {}, {}))[0] == 204
+    assert "has selected the directory None/" in ragfs("-c", null, "doctor").stdout
 
 
 @pytest.mark.parametrize("earlier_prefix, place", [(None, "null/"), ("", "")], ids=["new", "at_the_root"])
@@ -350,3 +370,6 @@ def test_a_backup_with_a_null_prefix_stays_in_its_place(modules, minio, tmp_path
     with ours.started(file):
         ours("write", "/local/a/module", "2")
         assert wait_until(lambda: {"command", "module"} <= objects_below(minio, f"{place}a/").keys())
+    selected = f"the directory {place}" if place else "the root"
+    report = ragfs("-c", file, "doctor", cwd=file.parent).stdout
+    assert f"backup /local:b: the null prefix has selected {selected}" in report

@@ -29,6 +29,19 @@ HttpResponse list_mounts(Services& services, Call&) {
 
 bool is_scalar(const Json& value) { return value.is_string() || value.is_boolean() || value.is_number(); }
 
+// JSON text is also valid YAML. A request has no variables, so a string that looks like one is marked as literal.
+std::string as_yaml(const Json& value) {
+  if (value.is_string()) return std::string(literal_tag_for(value.get_ref<const std::string&>())) + dump(value);
+  if (!value.is_structured()) return dump(value);
+  std::string items;
+  for (const auto& [key, item] : value.items()) {
+    if (!items.empty()) items += ", ";
+    if (value.is_object()) items += dump(Json(key)) + ": ";
+    items += as_yaml(item);
+  }
+  return value.is_object() ? "{" + items + "}" : "[" + items + "]";
+}
+
 // Formats a scalar, an array of strings or an object of scalars as a YAML value. Errors: invalid_argument.
 Result<std::string> config_value(const std::string& key, const Json& value) {
   bool supported = is_scalar(value);
@@ -41,14 +54,14 @@ Result<std::string> config_value(const std::string& key, const Json& value) {
         ErrorCode::invalid_argument,
         fmt::format("config.{} must be a string, number, boolean, array of strings, or object of scalars", key));
   }
-  return dump(value);  // JSON text is also valid YAML
+  return as_yaml(value);
 }
 
 // Converts the request to YAML and parses that, so that it is validated like a configuration file.
 // Errors: invalid_argument; config.
 Result<MountConfig> parse_mount(const std::string& type, const Path& path, const Json& config) {
   std::string text = fmt::format("storage:\n  agfs:\n    mounts:\n      - path: {}\n        type: {}\n",
-                                 dump(Json(escape_variables(path.text()))), dump(Json(type)));
+                                 as_yaml(Json(path.text())), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
     if (key == "backups") {
