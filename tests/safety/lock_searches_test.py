@@ -167,6 +167,28 @@ def test_every_process_excludes_upstream(bucket, kind):
         bucket.upstream("pathlock_acquire_tree", {}, D)
 
 
+def test_a_tree_lock_excludes_upstream_from_a_directory_that_is_cached_as_a_file(bucket):
+    process = bucket.client()
+    bucket.wait_until_the_log_answers(lambda: process(write))
+    process("read", F)
+    bucket.upstream("rm", F)
+    bucket.upstream("write", f"{F}/child", b"old")
+    assert process("pathlock_acquire_tree", {}, F)["lock_paths"] == [f"{F}/.path.ovlock"]
+    with pytest.raises(RuntimeError, match="^LockAcquisitionError"):
+        bucket.upstream("pathlock_acquire_exact", {}, f"{F}/child")
+
+
+def test_a_removal_excludes_upstream_from_a_directory_that_is_cached_as_missing(bucket):
+    process = bucket.client()
+    bucket.wait_until_the_log_answers(lambda: process(write))
+    process("ls", D)
+    bucket.upstream("write", f"{D}/new/child", b"old")
+    bucket.proxy.requests.clear()
+    process("rm", f"{D}/new", True)
+    created = [request.path for request in bucket.proxy.requests if request.method == "PUT"]
+    assert any(path.endswith("/new/.path.ovlock") for path in created), created
+
+
 def test_ragfs_with_ov_conf_excludes_upstream(bucket):
     agfs = s3_storage(bucket.proxy.url, KEY, SECRET, "p")["agfs"] | {"pathlock": {"lock_timeout_secs": 0}}
     options = ("--config", bucket.ov_conf(workspace=str(bucket.folder), agfs=agfs))

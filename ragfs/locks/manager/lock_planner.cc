@@ -15,14 +15,18 @@ namespace {
 
 bool file_depends_on_kind(const LockRequest& request) { return request.is_lock_set() || request.tree; }
 
+// True if the lock file is inside the path, if that has this kind. `kind` is empty if the path is missing. A lock set
+// that locks the subtree of a missing path treats that path as a directory.
+bool has_inner_file(const LockRequest& request, std::optional<FileKind> kind) {
+  return kind ? kind == FileKind::directory : request.tree && request.is_lock_set();
+}
+
 // Records in `request` whether its path is a directory. For a lock set, also chooses the lock file accordingly. `kind`
 // is empty if the path is missing.
 void set_kind(LockRequest& request, std::optional<FileKind> kind) {
-  const bool is_directory = kind == FileKind::directory;
-  request.hints.is_directory = is_directory;
+  request.hints.is_directory = kind == FileKind::directory;
   request.hints.has_parent = request.hints.has_parent || kind.has_value();
-  // If a lock set locks the subtree of a missing path, that path is treated as a directory.
-  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
+  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, has_inner_file(request, kind));
 }
 
 // Returns the lock file of `request`. For a lock set, the file was chosen earlier and is in `lock_path`. A single
@@ -49,13 +53,16 @@ LockOutcome LockPlanner::choose_file(LockRequest& request) const {
   return std::nullopt;
 }
 
-// The cached kind of the path (file or directory) may be outdated. That does no harm, because it only selects which of
-// the path's two possible lock files is created, and every search reads both.
+// The cached kind of the path (file or directory) may be outdated. It selects one of the path's two possible lock
+// files, and every search for the path itself reads both. But for a path below it, OpenViking's own module reads only
+// the file inside the directory. So a tree lock uses the sidecar only if the backend has said that the path is no
+// directory.
 bool LockPlanner::try_choose_file(LockRequest& request) const {
   if (!file_depends_on_kind(request)) return true;
   const auto kind = io_.last_known_kind(request.path);
-  if (kind) set_kind(request, *kind);
-  return kind.has_value();
+  if (!kind || (request.tree && !has_inner_file(request, *kind))) return false;
+  set_kind(request, *kind);
+  return true;
 }
 
 LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner,
