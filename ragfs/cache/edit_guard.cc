@@ -25,6 +25,7 @@ std::optional<ServedVersion> EditGuard::find_served(PathView path) const {
     const std::optional<CacheHit> entry = reader_.peek(file, ObjectKind::file, Reach::provider, deadline);
     if (entry && !entry->envelope.info.version.empty()) {
       served = ServedVersion{hash64(entry->envelope.info.version), stamp_of(entry->envelope.info)};
+      if (entry->has_content()) served->content = ContentDigest::of(entry->envelope.payload);
     }
   }
   if (served && file.make_current(deadline) && versions->is_outdated(file, served->stamp)) return std::nullopt;
@@ -38,19 +39,18 @@ Result<bool> EditGuard::has_hidden_change(PathView path, const ServedVersion& se
       ServedVersions::is_written_since(file, served.stamp)) {
     return false;
   }
-  RAGFS_ASSIGN_OR_RETURN(const bool is_current, backend_has_content(file, served.version_hash));
+  RAGFS_ASSIGN_OR_RETURN(const bool is_current, backend_has_content(file, served));
   if (is_current && !served.has_predecessor) return false;
   mount_.served_versions()->forget(file);
   return true;
 }
 
-Result<bool> EditGuard::backend_has_content(const CachePath& file, uint64_t version_hash) const {
+Result<bool> EditGuard::backend_has_content(const CachePath& file, const ServedVersion& served) const {
   // If the cached entry still has the served version, revalidate that entry. The lock's holder would have to do that at
   // its first read or stat, so the comparison then costs no additional request.
   const std::optional<CacheHit> entry =
       reader_.peek(file, ObjectKind::file, Reach::provider, Deadline::in_ms(kEditLookupTimeoutMs));
-  const bool has_served_entry = entry && hash64(entry->envelope.info.version) == version_hash;
-  if (has_served_entry) {
+  if (entry && hash64(entry->envelope.info.version) == served.version_hash) {
     RAGFS_ASSIGN_OR_RETURN(const Revalidation revalidation, replies_.revalidate(Context(), file, *entry));
     if (revalidation == Revalidation::renewed) return true;
   }
@@ -63,13 +63,12 @@ Result<bool> EditGuard::backend_has_content(const CachePath& file, uint64_t vers
     if (is_absence(version.error().code) || version.error().code == ErrorCode::is_a_directory) return false;
     return std::unexpected(std::move(version.error()));
   }
-  if (hash64(*version) == version_hash) return true;
-  if (!has_served_entry || !entry->has_content()) return false;
+  if (hash64(*version) == served.version_hash) return true;
+  if (!served.content) return false;
   // A file also gets a new version if the same content is uploaded again, or if only its attributes change. The edit
   // then erases nothing. Reading one more byte shows whether the file has grown.
-  const std::string_view served = entry->envelope.payload;
-  const Result<Bytes> content = mount_.backend().read(uncached, file.path, 0, served.size() + 1);
-  if (!content || content->view() != served) return false;
+  const Result<Bytes> content = mount_.backend().read(uncached, file.path, 0, served.content->size + 1);
+  if (!content || ContentDigest::of(content->view()) != served.content) return false;
   mount_.served_versions()->forget(file);  // or the new version would count as a second one
   return true;
 }

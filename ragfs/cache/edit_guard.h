@@ -31,8 +31,8 @@ class EditGuard {
   Result<bool> has_hidden_change(PathView path, const ServedVersion& served) const;
 
  private:
-  // True if the file in the backend has the content that it had in this version.
-  Result<bool> backend_has_content(const CachePath& file, uint64_t version_hash) const;
+  // True if the file in the backend has the content that it had in the served version.
+  Result<bool> backend_has_content(const CachePath& file, const ServedVersion& served) const;
 
   MountCacheState& mount_;
   CacheReader& reader_;

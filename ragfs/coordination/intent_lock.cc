@@ -206,7 +206,8 @@ void IntentLock::append_to_lock_log() {
 }
 
 bool IntentLock::close(uint64_t id) const {
-  const LogEntry commit{.kind = LogEntryKind::commit, .id = id, .objects = changed_};
+  LogEntry commit{.kind = LogEntryKind::commit, .id = id, .objects = changed_};
+  declare_no_write(commit.objects);  // only the mutation's last commit can tell whether it has written
   const Result<LogReply> reply = exchange(&commit);
   return reply && reply->intent_was_open;
 }

@@ -63,9 +63,9 @@ class LogView {
   // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
   // entry.
   bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
-  // True if the view has applied a commit of `object` after `stamp`. Unlike check(), this ignores marks and open
-  // intents. It returns false if the view cannot tell, for example in another epoch.
-  bool shows_commit(ObjectId object, Stamp stamp) const noexcept;
+  // True if the view has applied a commit of `object` after `stamp`. Unlike check(), this ignores marks, open intents
+  // and commits with kNoWriteObject. It returns false if the view cannot tell, for example in another epoch.
+  bool shows_write(ObjectId object, Stamp stamp) const noexcept;
   // Returns the recent log entries that tell which children of a listing have changed. The history includes all log
   // entries up to the position of now().
   const ListingHistory& listing_history() const noexcept { return listing_history_; }
@@ -143,8 +143,6 @@ class LogView {
 
   std::atomic<uint64_t> last_gap_{kNoPosition};
   std::array<LastChanges, kLastChanges> last_changes_;
-  // The records of commits that marks have replaced, for shows_commit(). Objects with the same index evict each other.
-  std::array<std::atomic<uint64_t>, 1'024> marked_commits_{};
   std::array<Summary, 2> summaries_;
   ListingHistory listing_history_;
   // The objects of each open intent, by the intent's ID. The view has no timer for these intents; it waits for the log

@@ -1,6 +1,7 @@
 """An edit, which reads a file before it locks and writes it, erases no change that the cache has hidden from it."""
 
 import contextlib
+import itertools
 import mmap
 import random
 import sqlite3
@@ -9,8 +10,9 @@ from collections import Counter
 
 import pytest
 
+from harness.command import ragfs
 from harness.nodes import Node, local_tree, new_s3_tree
-from harness.s3_deployed import put_objects, send
+from harness.s3_deployed import put_objects, send, use_keys
 from harness.s3_faults import RandomFaults
 from harness.s3_proxy import Request, S3Proxy
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
@@ -143,6 +145,66 @@ def test_what_happens_between_the_read_and_the_lock(other, options):
         other.write(NOTE, b"new")
         assert node.call("read_many", [NOTE]) == [b"old"]
         assert_refused_once(node)
+
+
+# Calls that invalidate the cached note, whether they succeed or fail, but leave its content as it is.
+CALLS_WITHOUT_A_WRITE = [
+    ("cache_invalidate", NOTE),
+    ("cache_invalidate", "/local/notes"),
+    ("create", NOTE),
+    ("mkdir", NOTE),
+    ("chmod", NOTE, 0o600),
+    ("touch", NOTE),
+    ("mv", "/local/notes/missing.md", NOTE),
+    ("rm", "/local/notes", False),
+]
+
+
+@storages("s3", "sqlite")
+def test_a_call_that_writes_nothing_neither_prevents_nor_causes_a_refusal(other):
+    def attempt(caller: Node, call: tuple) -> None:
+        try:
+            caller.call(*call)
+        except RuntimeError as error:
+            assert call[0] in ("create", "mkdir", "chmod", "mv", "rm") and "AttributeError" not in str(error)
+
+    with Node(other.tree) as node, Node(other.tree) as replica:
+        for caller, call in itertools.product((node, replica), CALLS_WITHOUT_A_WRITE):
+            print("by the editor:" if caller is node else "by a replica:", call)
+            serve_from_cache(node, b"old")
+            other.write(NOTE, b"new")
+            attempt(caller, call)
+            assert_refused_once(node)
+
+            for is_read_again in (False, True):
+                serve_from_cache(node, b"old")
+                attempt(caller, call)
+                if is_read_again:
+                    node.wait_for_hit(NOTE, b"old")
+                lock_as_an_edit(node)
+
+            # The call does not make the editor forget an earlier write.
+            serve_from_cache(node, b"old")
+            replica.call("write", NOTE, b"written")
+            attempt(caller, call)
+            lock_as_an_edit(node)
+
+
+@storages("s3")
+def test_the_cache_commands_prevent_no_refusal(other, monkeypatch):
+    use_keys(monkeypatch)
+    parameters = other.tree[1]
+    root, variables = (
+        f"s3://tree/{parameters['prefix']}",
+        {"AWS_ENDPOINT_URL": parameters["endpoint"], "AWS_REGION": "us-east-1"},
+    )
+    with Node(other.tree) as node:
+        for command in (["invalidate", "/notes/note.md"], ["invalidate", "/notes"], ["flush"], ["verify", "/notes"]):
+            serve_from_cache(node, b"old")
+            other.write(NOTE, b"new")
+            ragfs("--root", root, "cache", *command, env=variables, code=1 if "verify" in command else 0)
+            assert node.content(NOTE) == b"new"
+            assert_refused_once(node)
 
 
 @pytest.mark.integration

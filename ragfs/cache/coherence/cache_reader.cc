@@ -178,7 +178,7 @@ std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind ki
   if (try_find(at, kind, *payload, header, validity)) {
     if (served != nullptr) {
       served->add(at, payload->view().substr(header.version_at, header.payload_at - header.version_at),
-                  stamp_of(header));
+                  stamp_of(header), payload->view().substr(header.payload_at));
     }
     payload->remove_prefix(header.payload_at);
   } else {

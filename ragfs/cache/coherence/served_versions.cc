@@ -27,8 +27,9 @@ struct ServedVersions::Record {
   uint64_t file = 0;  // CachePath::absence_id(), whose secret seed keeps users from choosing paths of one set
   uint64_t version_hash = 0;
   Stamp stamp = {};
+  std::optional<ContentDigest> content = {};
   uint32_t tick = 0;  // of the last hit of this version; 0 if the record is unused
-  // The tick of the last hit of any other version. The other versions themselves need not be stored: if two versions
+  // The tick of the last hit of any other content. The other versions themselves need not be stored: if two versions
   // were served, one of them differs from the backend's.
   uint32_t predecessor_tick = 0;
 };
@@ -68,7 +69,8 @@ ServedVersions::Table& ServedVersions::allocated_table() {
   return table_.compare_exchange_strong(table, created.get()) ? *created.release() : *table;
 }
 
-void ServedVersions::add(const CachePath& file, std::string_view version, Stamp stamp) {
+void ServedVersions::add(const CachePath& file, std::string_view version, Stamp stamp,
+                         std::optional<std::string_view> content) {
   if (version.empty()) return;
   const Record served{
       .file = file.absence_id(), .version_hash = hash64(version), .stamp = stamp, .tick = current_tick()};
@@ -77,22 +79,29 @@ void ServedVersions::add(const CachePath& file, std::string_view version, Stamp 
   for (const std::atomic<uint64_t>& known : allocated_table().set_of(served.file).fingerprints) {
     if (known.load(std::memory_order_acquire) == fingerprint) return;
   }
-  store(file, served, fingerprint);
+  store(file, served, fingerprint, content);
 }
 
-[[gnu::noinline]] void ServedVersions::store(const CachePath& file, const Record& served, uint64_t fingerprint) {
+[[gnu::noinline]] void ServedVersions::store(const CachePath& file, const Record& served, uint64_t fingerprint,
+                                             std::optional<std::string_view> content) {
   Table& table = allocated_table();
   Set& set = table.set_of(served.file);
   const MutexLock lock(table.mutex_of(served.file));
   Record next = served;
   size_t way = set.way_of(served.file);
+  if (way != kServedWays && set.records[way].version_hash == served.version_hash) {
+    next.content = set.records[way].content;
+  } else if (content) {
+    next.content = ContentDigest::of(*content);
+  }
   if (way == kServedWays) {
     way = static_cast<size_t>(std::ranges::min_element(set.records, {}, &Record::tick) - set.records.begin());
     set.evicted_tick = std::max(set.evicted_tick, set.records[way].tick);
   } else if (const Record& old = set.records[way]; !is_outdated(file, old.stamp)) {
     // A slow reader may bring an entry from before a write. It must not replace the record of the written version.
     if (is_outdated(file, served.stamp)) return;
-    next.predecessor_tick = old.version_hash == served.version_hash ? old.predecessor_tick : old.tick;
+    const bool is_same = old.version_hash == next.version_hash || (old.content && old.content == next.content);
+    next.predecessor_tick = is_same ? old.predecessor_tick : old.tick;
   }
   set.records[way] = next;
   set.fingerprints[way].store(fingerprint, std::memory_order_release);
@@ -120,7 +129,8 @@ std::optional<ServedVersion> ServedVersions::find(const CachePath& file) const {
   const size_t way = set.way_of(id);
   if (way == kServedWays || !is_in_last_minute(set.records[way].tick, now)) return std::nullopt;
   const Record& record = set.records[way];
-  return ServedVersion{record.version_hash, record.stamp, is_in_last_minute(record.predecessor_tick, now)};
+  return ServedVersion{record.version_hash, record.stamp, record.content,
+                       is_in_last_minute(record.predecessor_tick, now)};
 }
 
 bool ServedVersions::may_have_evicted(const CachePath& file) const {
@@ -133,10 +143,10 @@ bool ServedVersions::may_have_evicted(const CachePath& file) const {
 
 bool ServedVersions::is_written_since(const CachePath& file, Stamp stamp) {
   const LogView& view = file.view();
-  if (view.shows_commit(file.backend->object_id(file.path, ObjectKind::file), stamp)) return true;
+  if (view.shows_write(file.backend->object_id(file.path, ObjectKind::file), stamp)) return true;
   if (!view.subtrees_changed_since(stamp)) return false;
   for (PathView above = file.path;; above = above.parent()) {
-    if (view.shows_commit(file.backend->object_id(above, ObjectKind::subtree), stamp)) return true;
+    if (view.shows_write(file.backend->object_id(above, ObjectKind::subtree), stamp)) return true;
     if (above.is_root()) return false;
   }
 }

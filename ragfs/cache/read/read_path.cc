@@ -257,7 +257,9 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
 void ReadPath::record_version(PathView path, const Found& found) const {
   ServedVersions* const served = mount_.served_versions();
   if (served == nullptr || found.is_confirmed) return;
-  served->add(mount_.cache_path(path), found.entry->envelope.info.version, stamp_of(found.entry->envelope.info));
+  const DecodedEnvelope& envelope = found.entry->envelope;
+  served->add(mount_.cache_path(path), envelope.info.version, stamp_of(envelope.info),
+              found.entry->has_content() ? std::optional(envelope.payload) : std::nullopt);
 }
 
 bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {
