@@ -55,8 +55,8 @@ std::string_view hint_for(ErrorCode code) {
     case ErrorCode::unavailable: return "check that the cache provider is running; `doctor` tests it";
     case ErrorCode::cache_not_updated:
       return "the change WAS applied, so do not repeat an append; `doctor` tests the cache";
+    case ErrorCode::would_block: return "try again later";  // --timeout does not extend a database's busy_timeout_ms
     case ErrorCode::lock_conflict:
-    case ErrorCode::would_block:
     case ErrorCode::timeout: return "try again later; --timeout sets how long to wait";
     default: return "";
   }

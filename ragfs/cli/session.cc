@@ -142,6 +142,7 @@ Result<Instance*> Session::instance(const std::function<void(Config&)>& prepare)
   // A single command would exit before it could use a prefetch.
   if (!config.is_long_running && !config.cache.prefetch.enabled) config.cache.prefetch.enabled = false;
   config.cache.waits_for_engine = waits_for_engine_;
+  if (options_.timeout_s > 0 && !is_long_running_) config.pathlock.lock_timeout_secs = options_.timeout_s;
   if (prepare) prepare(config);
   // A configuration file can choose its path locks, but --root cannot.
   const auto foreign_locks = options_.root.empty() ? nullptr : openviking_locks(config);

@@ -52,20 +52,25 @@ def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     with (
         Server.of("--root", root) as server,
         Mount(root, tmp_path / "mount") as mount,
-        ThreadPoolExecutor(len(commands) + 2) as pool,  # each call waits 10 s for its lock
+        ThreadPoolExecutor(len(commands) + 3) as pool,  # each call waits 10 s for its lock
     ):
         put = pool.submit(server.request, "PUT", "/api/v1/files?path=/a/d/sub/f", b"new")
         unlink = pool.submit(os.unlink, mount / "a/file")
+        patient = pool.submit(ragfs, "--root", root, "--timeout", "120", "write", "/a/d/late", "new")
+        hasty = ragfs("--root", root, "--timeout", "3", "write", "/a/file", "new", code=LOCK_CONFLICT)
+        assert "after 3000ms" in hasty.stderr
         results = list(pool.map(lambda command: try_ragfs("--root", *command), commands))
         assert [result.returncode for result in results] == [LOCK_CONFLICT] * len(commands), results
         assert put.result()[0] == 409
         assert not unlink.done()  # the mount keeps trying for a minute
+        assert not patient.done()
         assert [peer.read(path) for path in ("/local/a/d/sub/f", "/local/a/file")] == [b"old"] * 2
         ragfs("--root", root, "write", "/a/free", "new")
 
         for lease in leases:
             peer.release(lease)
         unlink.result()
+        patient.result()
         server.succeed("PUT", "/api/v1/files?path=/a/d/sub/f", b"served")
         (mount / "a/file").write_bytes(b"mounted")
     assert wait_until(
