@@ -60,6 +60,11 @@ int rename_to_free_name(TempFile& temp, const NamedEntry& entry, bool was_rechec
 
 }  // namespace
 
+mode_t mode_of_copy(mode_t original) {
+  const mode_t withheld = ((original & S_IRGRP) == 0 ? S_IRWXG : 0) | ((original & S_IROTH) == 0 ? S_IRWXO : 0);
+  return kNewFileMode & ~withheld;
+}
+
 Result<void> FileReplacer::check_writable(PathView path, const Target& target) const {
   RAGFS_RETURN_IF_ERROR(check_regular_file(path, target.status));
   if (::geteuid() == 0) return {};
@@ -70,7 +75,7 @@ Result<void> FileReplacer::check_writable(PathView path, const Target& target) c
   return {};
 }
 
-Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const Target& target) const {
+Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const Target& target, mode_t new_mode) const {
   if (target.exists) {
     RAGFS_RETURN_IF_ERROR(check_writable(path, target));
     // A rename would separate the file from its hard links. A lock file must not change any other file.
@@ -79,7 +84,7 @@ Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const T
     if (!may_replace) return nullptr;
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
-                                         target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
+                                         target.exists ? mode_t{S_IRUSR | S_IWUSR} : new_mode);
   if (temp->fd() == -ENOENT) {
     Error error = paths_.lookup_error(-ENOENT, path);  // reports a removed root
     if (error.code == ErrorCode::not_found) error.message = paths_.host_path(path.parent());
@@ -93,8 +98,8 @@ Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const T
 }
 
 Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView path, Target target,
-                                                 const DataSource& data, bool compared) {
-  RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(path, target));
+                                                 const DataSource& data, mode_t new_mode, bool compared) {
+  RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(path, target, new_mode));
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
     // The source may be another file of the volume. Reading it under the lock could deadlock with an opposite copy.
@@ -126,8 +131,8 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
 }
 
 Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathView path, const DataSource& data,
-                                                       WriteFlag flag) {
-  if (flag == WriteFlag::create_new) return stage_new_file(call, path, data);
+                                                       WriteFlag flag, mode_t new_mode) {
+  if (flag == WriteFlag::create_new) return stage_new_file(call, path, data, new_mode);
   auto target = paths_.find_target(call, path);
   if (!target) {
     // WriteFlag::truncate needs an existing file, and no file exists below another file.
@@ -139,10 +144,11 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
   if (!target->exists && flag == WriteFlag::truncate) {
     return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
   }
-  return stage(call, path, std::move(*target), data);
+  return stage(call, path, std::move(*target), data, new_mode);
 }
 
-Result<FileReplacer::Staged> FileReplacer::stage_new_file(TrackedCall& call, PathView path, const DataSource& data) {
+Result<FileReplacer::Staged> FileReplacer::stage_new_file(TrackedCall& call, PathView path, const DataSource& data,
+                                                          mode_t new_mode) {
   if (path.is_root()) return fail(ErrorCode::already_exists, "/");
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
   revalidate_in_daemon(files_, entry);
@@ -151,7 +157,7 @@ Result<FileReplacer::Staged> FileReplacer::stage_new_file(TrackedCall& call, Pat
   if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(entry);
   if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
   if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
-  auto staged = stage(call, path, Target{.entry = std::move(entry), .exists = false, .status = {}}, data);
+  auto staged = stage(call, path, Target{.entry = std::move(entry), .exists = false, .status = {}}, data, new_mode);
   if (staged) staged->exclusive = true;
   return staged;
 }
@@ -173,7 +179,7 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
 
   for (int attempt = 0; attempt < reader_.snapshot_attempts(); ++attempt) {
     if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
-    RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(to, staged.target));
+    RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(to, staged.target, mode_of_copy(source.status.st_mode)));
     if (temp == nullptr) {
       // The target must be overwritten in place instead of through a temporary file. That cannot be undone if the
       // source changes during the copy, so read the whole source first.
@@ -388,14 +394,14 @@ std::vector<Result<WriteResult>> FileReplacer::commit_many(TrackedCall& call, si
   return results;
 }
 
-Result<WriteResult> FileReplacer::write_from(TrackedCall& call, PathView path, const DataSource& source,
-                                             WriteFlag flag) {
-  return commit_one(call, stage_write(call, path, source, flag));
+Result<WriteResult> FileReplacer::write_from(TrackedCall& call, PathView path, const DataSource& source, WriteFlag flag,
+                                             mode_t new_mode) {
+  return commit_one(call, stage_write(call, path, source, flag, new_mode));
 }
 
 std::vector<Result<WriteResult>> FileReplacer::write_many(TrackedCall& call, std::span<const WriteItem> items) {
   return commit_many(call, items.size(), kMaxStagedFiles, [&](size_t i, DirectorySyncs& /*directories*/) {
-    return stage_write(call, items[i].path, source_of(items[i].data), WriteFlag::create);
+    return stage_write(call, items[i].path, source_of(items[i].data), WriteFlag::create, kNewFileMode);
   });
 }
 
@@ -471,7 +477,8 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
                           .file_system = entry.file_system},
                 .exists = true,
                 .status = found->target.status};
-  Result<Staged> staged = stage(call, path, std::move(target), source_of(*replacement), /*compared=*/true);
+  Result<Staged> staged =
+      stage(call, path, std::move(target), source_of(*replacement), kNewFileMode, /*compared=*/true);
   if (!entry.is_local()) found->lock->close_file();
   auto written = commit_one(call, std::move(staged));
   if (!written && written.error().code == ErrorCode::not_found) return false;  // its directory was removed

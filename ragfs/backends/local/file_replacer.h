@@ -24,6 +24,9 @@
 
 namespace ragfs {
 
+// Returns the mode for a new copy of a file. The group and other users get no permission unless they may read the file.
+mode_t mode_of_copy(mode_t original);
+
 class FileReplacer {
  public:
   // The arguments must outlive the object. Only copies use `reader` and `editor`.
@@ -38,8 +41,9 @@ class FileReplacer {
         reader_(reader),
         editor_(editor) {}
 
-  // As the methods of Backend.
-  Result<WriteResult> write_from(TrackedCall& call, PathView path, const DataSource& source, WriteFlag flag);
+  // As the methods of Backend. A missing file is created with `new_mode`, which the umask restricts.
+  Result<WriteResult> write_from(TrackedCall& call, PathView path, const DataSource& source, WriteFlag flag,
+                                 mode_t new_mode = kNewFileMode);
   std::vector<Result<WriteResult>> write_many(TrackedCall& call, std::span<const WriteItem> items);
   std::vector<Result<WriteResult>> copy_many(TrackedCall& call, std::span<const CopyItem> items);
   FlaggedResult<bool> compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
@@ -67,11 +71,12 @@ class FileReplacer {
   // Errors: is_a_directory, invalid_operation, permission_denied.
   Result<void> check_writable(PathView path, const Target& target) const;
   // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
-  Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
+  Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target, mode_t new_mode) const;
   // The stage functions fill a temporary file, or at once rewrite the target in place. publish() renames that file.
-  Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data, bool compared = false);
-  Result<Staged> stage_write(TrackedCall& call, PathView path, const DataSource& data, WriteFlag flag);
-  Result<Staged> stage_new_file(TrackedCall& call, PathView path, const DataSource& data);
+  Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data,
+                       mode_t new_mode = kNewFileMode, bool compared = false);
+  Result<Staged> stage_write(TrackedCall& call, PathView path, const DataSource& data, WriteFlag flag, mode_t new_mode);
+  Result<Staged> stage_new_file(TrackedCall& call, PathView path, const DataSource& data, mode_t new_mode);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
   // Closes the file that publish() has renamed, and returns its metadata.

@@ -171,7 +171,10 @@ Result<WriteResult> LocalBackend::copy_through_memory(const Context& ctx, PathVi
     return std::move(part.data);
   };
   RAGFS_RETURN_IF_ERROR(ensure_parent_dirs(ctx, to, kDefaultDirMode));
-  return write_from(ctx, to, {first.meta.size, read_part}, WriteFlag::create);
+  return retry_stale(ctx, {}, [&](TrackedCall& call) {
+    return replacer_.write_from(call, to, {first.meta.size, read_part}, WriteFlag::create,
+                                mode_of_copy(first.meta.mode));
+  });
 }
 
 FlaggedResult<bool> LocalBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
