@@ -1,14 +1,16 @@
-"""No command gives a copy more readers than its original, and a restore does not silently drop access rules."""
+"""The copy of a private file is private, and a restore does not silently drop access rules."""
 
 import json
 import os
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from harness.command import ragfs
 from harness.config import agfs_config, local_mount, write_config
+from harness.deployed import errors, python_calls
 from harness.lock_peer import Peer
 from harness.roots import make_tree, read_tree
 
@@ -100,6 +102,44 @@ def test_copy_of_a_private_source_is_private(tmp_path):
     assert readable_by_others(tree) == set()
 
 
+@pytest.mark.parametrize("command", ["import", "write", "cp"])
+@pytest.mark.parametrize("bits", [0o600, 0o640, 0o644], ids=oct)
+def test_new_database_is_as_private_as_its_files(tmp_path, command, bits):
+    source = make_tree(tmp_path / "source", {"open": b"1", "sub/key": b"2"})
+    (source / "sub/key").chmod(bits)
+    mounts = [local_mount(source, "/local")]
+    mounts += [{"path": f"/{name}", "type": "sqlfs", "sql": {"db_path": tmp_path / f"{name}.db"}} for name in "ab"]
+    tree = ["-c", write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))]
+    arguments, copy = {
+        "import": ([source, "/a"], "/a/sub/key"),
+        "write": (["/a/key", "--from", source / "sub/key"], "/a/key"),
+        "cp": (["-r", "/local/sub", "/a"], "/a/sub/key"),
+    }[command]
+    ragfs(*tree, command, *arguments)
+    assert (mode(tmp_path / "a.db"), mode(tmp_path / "b.db")) == (bits, 0o644)
+    assert ragfs(*tree, "cat", copy).stdout == "2"
+
+
+def test_directories_above_the_original_are_ignored_as_by_cp(tmp_path):
+    tree = make_tree(tmp_path / "tree", {"closed/docs/f": b"1"})
+    (tree / "closed").chmod(0o700)
+    subprocess.run(["cp", "-r", tree / "closed/docs", tree / "system"], check=True)
+    ragfs("--root", tree, "cp", "-r", "/closed/docs", "/copied")
+    ragfs("--root", tree, "import", tree / "closed/docs", "/imported")
+    ragfs("--root", tree, "write", "/written", "--from", tree / "closed/docs/f")
+    ragfs("--root", tree, "cp", "-r", "/closed", "/whole")
+    assert readable_by_others(tree) == {"system/f", "copied/f", "imported/f", "written"}
+
+
+def test_copy_in_the_module_keeps_private_files_private(tmp_path):
+    tree = mixed_tree(tmp_path / "tree")
+    names = ("key", "team", "open")
+    copies = [["copy_within_mount", f"/l/{name}", f"/l/new/{name}"] for name in names]
+    results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tree}], *copies])
+    assert not errors(results)
+    assert [mode(tree / "new" / name) for name in (*names, "")] == [0o600, 0o640, 0o644, 0o755]
+
+
 def test_snapshots_are_private(tmp_path):
     git = {"enabled": True, "backend": "local", "local": {"base_dir": str(tmp_path / "snapshots")}}
     peer = Peer(
@@ -171,6 +211,36 @@ def test_import_of_an_export_needs_the_confirmation_too(tmp_path, path):
     assert read_tree(tmp_path / "new") == {}
     ragfs(*load, "--accept-lost-acls")
     assert [file.read_bytes() for file in (tmp_path / "new").rglob("pay.md")] == [b"restricted"]
+
+
+@pytest.mark.parametrize(
+    ("root", "path", "file"),
+    [
+        (None, "/local/acme/resources", "new.md"),
+        (None, "/local/acme/resources/sub", "new.md"),
+        (None, "/local/acme", "resources/new.md"),
+        (None, "/local", "acme/resources/new.md"),
+        (None, "/", "local/acme/resources/new.md"),
+        ("old/viking/acme", "/resources", "new.md"),
+        ("old/viking/acme/resources", "/", "new.md"),
+    ],
+)
+def test_import_into_resources_with_access_rules_needs_the_confirmation(tmp_path, root, path, file):
+    old = backed_up_openviking(tmp_path, has_acls=True)
+    source = make_tree(tmp_path / "part", {file: b"restricted"})
+    load = [*(["--root", tmp_path / root] if root else old), "import", source, path]
+    assert "--accept-lost-acls" in ragfs(*load, code=1).stderr
+    assert not list((tmp_path / "old").rglob("new.md"))
+    ragfs(*load, "--accept-lost-acls")
+    assert [copy.read_bytes() for copy in (tmp_path / "old").rglob("new.md")] == [b"restricted"]
+
+
+@pytest.mark.parametrize(
+    ("has_acls", "path"), [(False, "/local/acme/resources"), (True, "/local/other/resources"), (True, "/local/acme")]
+)
+def test_import_beside_access_rules_needs_no_confirmation(tmp_path, has_acls, path):
+    ragfs(*backed_up_openviking(tmp_path, has_acls), "import", make_tree(tmp_path / "part", {"new.md": b"1"}), path)
+    assert len(list((tmp_path / "old").rglob("new.md"))) == 1
 
 
 def test_restore_without_access_rules_needs_no_confirmation(tmp_path):

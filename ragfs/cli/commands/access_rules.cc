@@ -69,6 +69,32 @@ Result<void> add_accounts(const Context& ctx, const StoredTree& tree, PathView r
   return {};
 }
 
+bool has_acls_on_host(const std::filesystem::path& account) {
+  const std::filesystem::path file = account / "_system/setting.json";
+  std::error_code error;
+  if (!std::filesystem::is_regular_file(file, error)) return false;
+  std::ifstream settings(file);
+  return settings && enables_acls(Json::parse(settings, /*cb=*/nullptr, /*allow_exceptions=*/false));
+}
+
+// Returns the host directories that have resources and may be accounts, if `top` is an export of one account, of
+// OpenViking's storage, or of the tree above it.
+std::vector<std::filesystem::path> accounts_with_resources(const std::filesystem::path& top) {
+  std::vector<std::filesystem::path> accounts;
+  const auto add_if_has_resources = [&](const std::filesystem::path& account) {
+    std::error_code error;
+    if (std::filesystem::exists(account / "resources", error)) accounts.push_back(account);
+  };
+  add_if_has_resources(top);
+  for (const std::filesystem::path& storage : {top, top / "local"}) {
+    std::error_code error;
+    for (std::filesystem::directory_iterator at(storage, error), end; !error && at != end; at.increment(error)) {
+      add_if_has_resources(at->path());
+    }
+  }
+  return accounts;
+}
+
 }  // namespace
 
 Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const RestoreTrees& trees, PathView root,
@@ -85,24 +111,56 @@ Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const Resto
 
 std::set<std::string> exported_accounts_with_acls(const std::string& directory) {
   std::set<std::string> accounts;
-  const auto add_if_enabled = [&](const std::filesystem::path& account) {
-    const std::filesystem::path file = account / "_system/setting.json";
-    std::error_code error;
-    if (!std::filesystem::is_regular_file(file, error) || !std::filesystem::exists(account / "resources", error))
-      return;
-    std::ifstream settings(file);
-    if (settings && enables_acls(Json::parse(settings, /*cb=*/nullptr, /*allow_exceptions=*/false))) {
-      accounts.insert(account.filename());
-    }
-  };
   std::error_code error;
   const std::filesystem::path top = std::filesystem::canonical(directory, error);
   if (error) return accounts;
-  add_if_enabled(top);
-  for (const std::filesystem::path& storage : {top, top / "local"}) {
-    for (std::filesystem::directory_iterator at(storage, error), end; !error && at != end; at.increment(error)) {
-      add_if_enabled(at->path());
+  for (const std::filesystem::path& account : accounts_with_resources(top)) {
+    if (has_acls_on_host(account)) accounts.insert(account.filename());
+  }
+  return accounts;
+}
+
+std::set<std::string> enclosing_accounts_with_acls(const std::string& directory) {
+  std::set<std::string> accounts;
+  std::error_code error;
+  for (auto dir = std::filesystem::canonical(directory, error); dir.has_relative_path(); dir = dir.parent_path()) {
+    if (dir.filename() == "resources" && has_acls_on_host(dir.parent_path())) {
+      accounts.insert(dir.parent_path().filename());
     }
+  }
+  return accounts;
+}
+
+Result<std::set<std::string>> receiving_accounts_with_acls(const Context& ctx, FileSystem& files,
+                                                           const std::string& directory, PathView target) {
+  std::vector<Path> paths;
+  const auto add_settings_of = [&](std::string_view account) {
+    // An account with an invalid path has no settings.
+    if (Result<Path> path = Path::parse(fmt::format("{}/_system/setting.json", account))) {
+      paths.push_back(*std::move(path));
+    }
+  };
+  for (PathView dir = target; !dir.is_root(); dir = dir.parent()) {
+    if (dir.name() == "resources") add_settings_of(dir.parent().text());
+  }
+  std::error_code error;
+  if (const std::filesystem::path top = std::filesystem::canonical(directory, error); !error) {
+    for (const std::filesystem::path& account : accounts_with_resources(top)) {
+      add_settings_of(
+          fmt::format("{}/{}", target.text(), account == top ? "" : account.lexically_relative(top).string()));
+    }
+  }
+  std::set<std::string> accounts;
+  if (paths.empty()) return accounts;
+  const std::vector<Result<Bytes>> settings = files.read_many(ctx, std::vector<PathView>(paths.begin(), paths.end()));
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!settings[i]) {
+      const ErrorCode code = settings[i].error().code;
+      if (is_absence(code) || code == ErrorCode::mount_point_not_found) continue;
+      return std::unexpected(settings[i].error());
+    }
+    const PathView account = paths[i].view().parent().parent();
+    if (enables_acls(parse_json(settings[i]->view()))) accounts.emplace(account.is_root() ? "/" : account.name());
   }
   return accounts;
 }

@@ -21,6 +21,15 @@ Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const Resto
 // storage, or of the tree above it. Ignores the files that it cannot read, because the import reports those.
 std::set<std::string> exported_accounts_with_acls(const std::string& directory);
 
+// Returns the accounts that use ACLs and have the host's `directory` at or below their resources.
+std::set<std::string> enclosing_accounts_with_acls(const std::string& directory);
+
+// Returns the accounts in `files` that use ACLs and would get resources from an import of the host's `directory` to
+// `target`. Reads nothing from `files` unless the import involves a directory named "resources".
+// Errors: those of reading the accounts' settings.
+Result<std::set<std::string>> receiving_accounts_with_acls(const Context& ctx, FileSystem& files,
+                                                           const std::string& directory, PathView target);
+
 // Explains the loss, and how to confirm it.
 std::string describe_lost_acls(const std::set<std::string>& accounts);
 

@@ -209,6 +209,21 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
   return copy_tree(session, context, copier, root, {"cp", "copying", jobs, keeps_privacy});
 }
 
+// Returns the mask for a single file that holds all of `raw_path`. Only a local directory can be public.
+mode_t mask_of_stored_tree(const Config& config, const std::string& raw_path) {
+  const Result<Path> path = Path::parse(raw_path);
+  if (!path) return 0;  // nothing is copied
+  const MountConfig* const mount = mount_config_of(config, *path);
+  if (mount == nullptr || !mount->has_local_dir()) return kOwnerOnlyMask;
+  const auto is_nested = [&](const MountConfig& other) {
+    const Result<Path> root = Path::parse(other.path);
+    return &other != mount && root && root->view().is_within(*path);
+  };
+  if (std::ranges::any_of(config.mounts, is_nested)) return kOwnerOnlyMask;
+  const Path root = Path::parse(mount->path).value();
+  return mask_of_host_tree(mount->local_dir + std::string(path->view().relative_to(root).text()));
+}
+
 // `resolve` maps the two arguments to the destination path.
 template <typename Resolve, typename Body>
 ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
@@ -246,6 +261,8 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
   const auto resolve = [&](Instance& instance, const Context& context, PathView from, PathView to) -> Result<Path> {
     return options.no_target_directory ? Path(to) : resolve_target(instance.fs(), context, from, to);
   };
+  create_private_databases(session, options.to,
+                           [&](const Config& config) { return mask_of_stored_tree(config, options.from); });
   return with_two_paths(
       session, "cp", options.from, options.to, resolve,
       [&](Instance& instance, const Context& context, PathView from, PathView to) {

@@ -378,17 +378,31 @@ void compare_with_backups(Instance& instance, PathView dir) {
   }
 }
 
+ExitCode refuse_lost_acls(Session& session, const std::set<std::string>& accounts) {
+  const Error refusal{ErrorCode::invalid_operation, "nothing was imported. " + describe_lost_acls(accounts)};
+  (void)session.console().report("import", refusal, /*hint=*/"");
+  return ExitCode::negative;
+}
+
+// Returns the accounts of the tree that use ACLs and whose resources the import would write.
+Result<std::set<std::string>> target_accounts_with_acls(Instance& instance, const Context& context,
+                                                        const std::string& directory, PathView to) {
+  RAGFS_ASSIGN_OR_RETURN(std::set<std::string> accounts,
+                         receiving_accounts_with_acls(context, instance.fs(), directory, to));
+  // The account's settings are outside the tree if the mount is a part of its resources.
+  if (const MountConfig* const mount = mount_config_of(instance.config(), to); mount && mount->has_local_dir()) {
+    accounts.merge(enclosing_accounts_with_acls(mount->local_dir));
+  }
+  return accounts;
+}
+
 }  // namespace
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
   const std::set<std::string> accounts =
       options.accepts_lost_acls ? std::set<std::string>() : exported_accounts_with_acls(options.directory);
-  if (!accounts.empty()) {
-    const Error refusal{ErrorCode::invalid_operation, "nothing was imported. " + describe_lost_acls(accounts)};
-    (void)session.console().report("import", refusal, /*hint=*/"");
-    return ExitCode::negative;
-  }
-  // Before the instance opens, because that may create an SQLite file.
+  if (!accounts.empty()) return refuse_lost_acls(session, accounts);
+  create_private_databases(session, options.path, [&](const Config&) { return mask_of_host_tree(options.directory); });
   const ScopedUmask umask(mask_of_host_path(options.directory));
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
     const StopSignals signals;
@@ -396,6 +410,11 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     Context context = transfer_context(base);
     const auto host = open_host_directory(session, instance.config(), to, options.directory, HostRole::source);
     if (!host) return session.console().report("import", host.error());
+    if (!options.accepts_lost_acls) {
+      const Result<std::set<std::string>> guarded = target_accounts_with_acls(instance, context, options.directory, to);
+      if (!guarded) return report_path_error(session, "import", to, guarded.error());
+      if (!guarded->empty()) return refuse_lost_acls(session, *guarded);
+    }
     CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
     if (const Result<FileInfo> info = instance.fs().stat(context, to); info) {
       if (!info->is_dir()) return report_path_error(session, "import", to, Error{ErrorCode::not_a_directory, ""});

@@ -174,6 +174,10 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
   if (options.text && !options.from_file.empty()) {
     return console.report("write", ErrorCode::invalid_argument, "use TEXT or --from FILE, not both");
   }
+  if (!options.from_file.empty()) {
+    create_private_databases(session, options.path,
+                             [&](const Config&) { return mask_of_host_path(options.from_file); });
+  }
   return with_path(session, "write", options.path, [&](Instance& instance, const Context&, PathView path) {
     const Result<Mount> mount = instance.table().mount_of(path);
     const FileSystemTraits traits = mount ? mount->file_system->traits() : FileSystemTraits();

@@ -7,7 +7,10 @@
 #include <sys/stat.h>
 
 #include <cstdint>
+#include <functional>
 #include <string>
+
+#include "ragfs/cli/session.h"
 
 namespace ragfs::cli {
 
@@ -25,6 +28,18 @@ inline mode_t mask_of_host_path(const std::string& host_path) {
       ::stat(host_path.c_str(), &status) == 0 && (S_ISREG(status.st_mode) || S_ISDIR(status.st_mode));
   return is_stored ? mask_of_mode(status.st_mode) : 0;
 }
+
+// Returns the union of the masks of `host_path` and of everything below it. Follows no symlink below `host_path`.
+mode_t mask_of_host_tree(const std::string& host_path);
+
+// Returns the mount that holds `path`, or null. The result points into `config`.
+const MountConfig* mount_config_of(const Config& config, PathView path);
+
+// Creates the missing SQLite files that a copy to `target` would fill, unless the mask of its source is 0. Call it
+// before the session opens its instance, which would give them the usual mode. That also reports any error.
+// `source_mask` is called only if such a file is missing, because it may read a whole tree.
+void create_private_databases(const Session& session, const std::string& target,
+                              const std::function<mode_t(const Config&)>& source_mask);
 
 // Adds `mask` to the process's umask while the object exists.
 class ScopedUmask {
