@@ -86,10 +86,9 @@ def node_on_tmpfs(master: MooncakeMaster, options: str) -> tuple[Node, Path]:
     return Node(master.site, "small", cache, {"path": "/", "type": "memfs"}).healthy(), ssd
 
 
-def test_guides_have_the_flags_of_the_tests():
-    for guide, flags in (("mooncake", MASTER_FLAGS), ("yuanrong", WORKER_FLAGS)):
-        text = (ROOT / f"docs/guides/{guide}.md").read_text().replace("=", " ")
-        assert [flag for flag in flags if flag.replace("=", " ") not in text] == []
+def test_guide_has_the_flags_of_the_tests():
+    text = (ROOT / "docs/guides/engines.md").read_text().replace("=", " ")
+    assert [flag for flag in (*MASTER_FLAGS, *WORKER_FLAGS) if flag.replace("=", " ") not in text] == []
 
 
 def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
