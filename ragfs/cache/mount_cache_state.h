@@ -170,7 +170,7 @@ class MountCacheState {
   const bool is_long_running_;
   const bool omits_directory_check_;
   const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::probe_version
-  const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
+  const int64_t max_age_ns_;                         // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
