@@ -177,6 +177,9 @@ def test_a_lock_set_sees_a_correction_by_another_program(minio, options):
             node.call("write", FILE, b"wrong")
             node.wait_for_hit(FILE, b"wrong")
             put_objects(minio, {f"{tree[1]['prefix']}/d/f": f"right{number}"})
+            if method == "exact":  # an edit locks in this way, and may be based on the content that it has read
+                with pytest.raises(RuntimeError, match="another program has changed this file"):
+                    node.call("pathlock_acquire_exact", {}, path)
             lease = node.call(f"pathlock_acquire_{method}", {}, path)
             assert node.content(FILE) == f"right{number}".encode()
             node.call("pathlock_release", {}, lease)
