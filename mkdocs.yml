@@ -6,67 +6,39 @@ theme: {name: readthedocs, highlightjs: false}  # highlight.js would be loaded f
 hooks: [scripts/mkdocs_links.py]
 nav:
   - Overview: index.md
-  - scope.md
-  - internals/origins.md
   - limits.md
   - Getting started:
       - getting-started/install.md
       - getting-started/first-steps.md
-      - getting-started/openviking.md
-      - getting-started/packages.md
-      - getting-started/building.md
   - Guides:
-      - guides/production.md
       - guides/openviking.md
-      - guides/switching-modules.md
-      - guides/openviking-containers.md
-      - guides/network-volumes.md
+      - guides/production.md
+      - guides/local-storage.md
       - guides/s3.md
       - guides/sql.md
       - guides/disk-cache.md
       - guides/redis.md
       - guides/engines.md
-      - guides/several-hosts.md
       - guides/mount.md
-      - guides/console.md
-      - guides/embedding.md
   - Operations:
-      - operations/deployment.md
+      - operations/server.md
       - operations/monitoring.md
-      - operations/runbook.md
       - operations/sizing.md
-      - operations/reload.md
       - operations/backup.md
       - operations/upgrade.md
-      - operations/durability.md
-      - operations/storage-test.md
   - Reference:
       - reference/cli.md
       - reference/config.md
       - reference/http.md
       - reference/python.md
-      - reference/metrics.md
-      - reference/input-limits.md
-      - reference/openviking.md
-      - reference/volumes.md
-      - reference/s3.md
-      - reference/sql.md
-      - reference/redis.md
-      - reference/coordination.md
-      - reference/console.md
       - reference/cpp.md
-      - reference/tested.md
+      - reference/metrics.md
       - reference/dependencies.md
   - Internals:
+      - internals/origins.md
       - internals/consistency.md
-      - internals/model.md
-      - internals/design.md
-      - internals/large-files.md
-      - internals/local-assumptions.md
-      - internals/s3-writes.md
-      - internals/s3-assumptions.md
+      - internals/cache.md
       - internals/locks.md
-      - internals/locked-write.md
-      - internals/fuse.md
       - internals/mirror.md
+      - internals/fuse.md
       - internals/formats.md

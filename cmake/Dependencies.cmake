@@ -1,4 +1,4 @@
-# Finds the third-party libraries and decides which optional features are built (docs/getting-started/building.md).
+# Finds the third-party libraries and decides which optional features are built (docs/getting-started/install.md).
 # Sets RAGFS_HAVE_<FEATURE> for each feature and generates ragfs/build_config.h.
 
 find_package(Threads REQUIRED)

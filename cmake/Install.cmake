@@ -1,4 +1,4 @@
-# Install rules (docs/getting-started/building.md). Plugins are installed by plugins/CMakeLists.txt.
+# Install rules (docs/getting-started/install.md). Plugins are installed by plugins/CMakeLists.txt.
 
 # Builds the mandatory files of an installation. The plugins are dependencies of their host.
 add_custom_target(ragfs_programs ALL)
@@ -16,7 +16,7 @@ if(RAGFS_HAVE_SERVER)
   install(FILES deploy/sysusers.conf DESTINATION lib/sysusers.d RENAME ragfs.conf)
 endif()
 
-# The library and its CMake package (docs/guides/embedding.md). ./run does not build the library either.
+# The library and its CMake package (docs/reference/cpp.md). ./run does not build the library either.
 include(CMakePackageConfigHelpers)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/ragfs)
 set(version_file ${PROJECT_BINARY_DIR}/generated/ragfsConfigVersion.cmake)

@@ -1,4 +1,4 @@
-# The Debian package (docs/getting-started/packages.md). `cpack` makes it from any complete build that has the server.
+# The Debian package (docs/getting-started/install.md). `cpack` makes it from any complete build that has the server.
 
 # The maintainer is the person who builds the package. The field is mandatory, and the domain .invalid never exists.
 if(NOT CPACK_DEBIAN_PACKAGE_MAINTAINER)

@@ -1,4 +1,4 @@
-# Functions that define the project's libraries. docs/getting-started/building.md explains how they keep the build
+# Functions that define the project's libraries. docs/getting-started/install.md explains how they keep the build
 # short.
 
 if(NOT DEFINED CMAKE_UNITY_BUILD)

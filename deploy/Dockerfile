@@ -1,4 +1,4 @@
-# The RAGFS server (docs/getting-started/packages.md). Build it at the top of the repository:
+# The RAGFS server (docs/getting-started/install.md). Build it at the top of the repository:
 #   docker build --file deploy/Dockerfile --tag ragfs .
 ARG DEBIAN_RELEASE=bookworm
 

@@ -1,6 +1,6 @@
 # Prometheus alert rules for the RAGFS server and the Python module. RagfsDown needs a job name that starts with
 # "ragfs". A failed cache only makes reads slower, so its alerts are warnings. The runbook is in
-# docs/operations/runbook.md, and the tests are in alerts_test.yml.
+# docs/operations/monitoring.md, and the tests are in alerts_test.yml.
 groups:
   - name: ragfs
     rules:

@@ -1,4 +1,4 @@
-# Builds the wheel on a system without our compiler (docs/getting-started/packages.md). At the top of the repository:
+# Builds the wheel on a system without our compiler (docs/getting-started/install.md). At the top of the repository:
 #   docker build --file deploy/wheel.Dockerfile --build-arg PYTHON_VERSION=3.10 --output dist .
 ARG PYTHON_VERSION=3.11
 

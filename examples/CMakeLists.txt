@@ -1,4 +1,4 @@
-# A separate project that uses RAGFS as a library (docs/guides/embedding.md):
+# A separate project that uses RAGFS as a library (docs/reference/cpp.md):
 #   cmake -S examples -B build/examples -DCMAKE_PREFIX_PATH=PREFIX && cmake --build build/examples
 cmake_minimum_required(VERSION 3.25)
 project(ragfs_examples LANGUAGES CXX)

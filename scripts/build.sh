@@ -13,7 +13,7 @@ for tool in "${compiler%% *}" cmake ninja pkg-config; do
   command -v "$tool" > /dev/null || missing+=("$tool")
 done
 if [ "${#missing[@]}" -gt 0 ]; then
-  echo "Cannot build: these programs are missing: ${missing[*]}. See docs/getting-started/building.md." >&2
+  echo "Cannot build: these programs are missing: ${missing[*]}. See docs/getting-started/install.md." >&2
   echo "To see the demonstration in a container: docker compose --file deploy/demo.yaml up --build" >&2
   exit 1
 fi

@@ -4,7 +4,7 @@
 set -euo pipefail
 
 refuse() {
-  echo "Cannot build RAGFS here: $1. Nothing was installed; see docs/getting-started/building.md." >&2
+  echo "Cannot build RAGFS here: $1. Nothing was installed; see docs/getting-started/install.md." >&2
   echo "This command runs the demonstration in a container:" >&2
   echo "  docker compose --file deploy/demo.yaml up --build" >&2
   exit 1

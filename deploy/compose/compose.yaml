@@ -1,5 +1,5 @@
 # Two RAGFS servers on one S3 bucket. Valkey holds their shared cache and invalidation log.
-# Run ./create_secrets.sh first; see docs/getting-started/packages.md.
+# Run ./create_secrets.sh first; see docs/getting-started/install.md.
 name: ragfs
 
 x-unprivileged: &unprivileged

@@ -1,4 +1,4 @@
-# OpenViking's image with RAGFS (docs/guides/openviking-containers.md). Build it at the top of the repository:
+# OpenViking's image with RAGFS (docs/guides/openviking.md). Build it at the top of the repository:
 #   docker build --file deploy/openviking/Dockerfile --tag openviking-ragfs .
 ARG OPENVIKING_IMAGE=ghcr.io/volcengine/openviking:v0.5.2
 

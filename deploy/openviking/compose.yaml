@@ -1,4 +1,4 @@
-# Two OpenViking replicas on one S3 bucket. See docs/guides/openviking-containers.md for the image and the file .env.
+# Two OpenViking replicas on one S3 bucket. See docs/guides/openviking.md for the image and the file .env.
 name: openviking
 
 x-openviking: &openviking

@@ -1,4 +1,4 @@
-// Ragfs: the entry point for programs that embed RAGFS (docs/guides/embedding.md).
+// Ragfs: the entry point for programs that embed RAGFS (docs/reference/cpp.md).
 //
 // Opens the configured mounts, with the cache and path locks in front of them, as one FileSystem. This header includes
 // the whole public C++ API.

@@ -1,4 +1,4 @@
-"""The settings and the files of Mooncake's SSD tier. docs/internals/design.md compares its storage backends.
+"""The settings and the files of Mooncake's SSD tier. docs/internals/cache.md compares its storage backends.
 
 Thread safety: configure() and prepare_files() must run before the client starts. The other functions may be called
 from any thread. One thread at a time may use a SpaceReclaimer.

@@ -1,4 +1,4 @@
-# libragfs.so, the library for programs that embed RAGFS (docs/guides/embedding.md). It is linked from the same static
+# libragfs.so, the library for programs that embed RAGFS (docs/reference/cpp.md). It is linked from the same static
 # libraries as the program and exports only the public API, so users need none of our dependencies' headers.
 add_library(ragfs_shared SHARED ragfs.cc)
 add_library(ragfs::ragfs ALIAS ragfs_shared)

@@ -1,4 +1,4 @@
-// The optional features, and whether this build includes them (docs/getting-started/building.md).
+// The optional features, and whether this build includes them (docs/getting-started/install.md).
 //
 // Guard calls into an optional library with `if constexpr (feature::kName.built)`. The compiler checks the discarded
 // branch, but the linker does not need its symbols. Use `#if` only where a third-party header may be absent.

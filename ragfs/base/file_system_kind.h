@@ -1,4 +1,4 @@
-// Classifies the host's file systems by what RAGFS may assume about them (docs/internals/local-assumptions.md).
+// Classifies the host's file systems by what RAGFS may assume about them (docs/guides/local-storage.md).
 // Thread safety: no state.
 #pragma once
 

@@ -2,7 +2,7 @@
 // cannot order concurrent mutations themselves.
 //
 // Every intent is a shared lock on its paths, which costs no additional request. A backend makes the lock exclusive for
-// an operation that it cannot do atomically, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
+// an operation that it cannot do atomically, such as a rename in S3. docs/internals/locks.md explains the protocol.
 // The lock has these transitions:
 //
 //   from                         to                cause

@@ -1,6 +1,6 @@
 // Reloader: applies a newly loaded configuration to a running server, completely or not at all, and logs the outcome.
 //
-// docs/operations/reload.md describes what can be reloaded.
+// docs/operations/server.md describes what can be reloaded.
 // Thread-safety: not synchronized.
 #pragma once
 

@@ -22,7 +22,7 @@ from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 pytestmark = [pytest.mark.full, pytest.mark.serial]
 
 RECIPE = ROOT / "deploy/openviking"
-GUIDE = "docs/guides/openviking-containers.md"
+GUIDE = "docs/guides/openviking.md"
 PATH = "/app/.venv/bin:/usr/sbin:/usr/bin"
 HOST = "198.51.100.1"  # the containers reach the test's loopback servers at this address
 RUN = ["run", "--rm", "--pull=never", "--network=none"]

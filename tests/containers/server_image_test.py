@@ -13,7 +13,7 @@ from harness.s3_servers import responds
 from harness.support import ROOT, build_package, installed_tool, run, wait_until
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 
-PAGE = "docs/getting-started/packages.md"
+PAGE = "docs/getting-started/install.md"
 BUILD_COMMAND = "docker build --file deploy/Dockerfile"
 USER = 10001
 RUN = ["run", "--pull=never", "--network=none"]

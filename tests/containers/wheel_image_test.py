@@ -30,7 +30,7 @@ def test_wheel_for_another_python(podman, tmp_path):
     shutil.copytree(ROOT / "build/python3.10", tmp_path / "base/python", symlinks=True)
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", tmp_path / "base/pypi.crt")
     podman.build_stand_in(PYTHON_IMAGE, STAND_IN, tmp_path / "base")
-    command = documented_command("docs/getting-started/packages.md", "docker build --file deploy/wheel")
+    command = documented_command("docs/getting-started/install.md", "docker build --file deploy/wheel")
     podman.build(*(tmp_path / "dist" if word == "dist" else word for word in command[2:]))
     [wheel] = (tmp_path / "dist").iterdir()
     assert "-cp310-manylinux_2_35_" in wheel.name

@@ -137,7 +137,7 @@ def test_queues_and_locks_work_through_a_proxy(tmp_path, redis):
 
 
 def documented_acl(use: str) -> list[str]:
-    row = re.search(rf"^\| {use} .*?\| `(.*?)`", (ROOT / "docs/reference/redis.md").read_text(), re.MULTILINE)
+    row = re.search(rf"^\| {use} .*?\| `(.*?)`", (ROOT / "docs/guides/redis.md").read_text(), re.MULTILINE)
     return row.group(1).split()
 
 

@@ -1,4 +1,4 @@
-// The disk tier on real file systems whose device fails, is frozen or has bad blocks (docs/internals/design.md 8.1,
+// The disk tier on real file systems whose device fails, is frozen or has bad blocks (docs/internals/cache.md 8.1,
 // rule 6).
 #include <fcntl.h>
 #include <fmt/format.h>

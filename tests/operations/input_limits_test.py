@@ -1,4 +1,4 @@
-"""Input beyond the limits of docs/reference/input-limits.md is refused at once, and input below them is handled.
+"""Input beyond the limits of docs/limits.md is refused at once, and input below them is handled.
 
 The bounds are on processor time, address space and bytes read, so they also hold on a busy machine.
 """

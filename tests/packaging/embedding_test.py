@@ -1,4 +1,4 @@
-"""Uses libragfs.so of the existing build as another project would (docs/guides/embedding.md)."""
+"""Uses libragfs.so of the existing build as another project would (docs/reference/cpp.md)."""
 
 import re
 import shlex

@@ -29,8 +29,8 @@ assert asyncio.run(ragfs_asyncio.AsyncClient(client).read("/local/note.md")) == 
 
 
 def commands_of_page(word: str) -> list[str]:
-    """Returns the lines of the shell example in packages.md that contains `word`."""
-    page = (ROOT / "docs/getting-started/packages.md").read_text()
+    """Returns the lines of the shell example in install.md that contains `word`."""
+    page = (ROOT / "docs/getting-started/install.md").read_text()
     [example] = [text for text in re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if word in text]
     return example.splitlines()
 

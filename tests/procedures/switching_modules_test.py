@@ -1,4 +1,4 @@
-"""Follows docs/guides/switching-modules.md with the real openviking-server, while a client writes."""
+"""Follows docs/operations/upgrade.md with the real openviking-server, while a client writes."""
 
 import contextlib
 import itertools
@@ -18,7 +18,7 @@ from harness.s3_servers import KEY, SECRET, responds
 from harness.support import BUILD, ROOT, reserved_port, run
 from harness.upgrade_clock import complete_period
 
-GUIDE = ROOT / "docs/guides/switching-modules.md"
+GUIDE = ROOT / "docs/operations/upgrade.md"
 IN_PERIOD = "action=upgrade_period mount=/local remaining_s="
 
 

@@ -330,7 +330,7 @@ def test_a_write_that_outlives_its_mount_waits_itself(minio):
 
 
 def test_a_kill_or_another_log_loses_no_later_content(minio):
-    """Removals and the old content are not protected then; see docs/internals/s3-writes.md."""
+    """Removals and the old content are not protected then; see docs/internals/locks.md."""
 
     def scenario(old, next_writer):
         with Gateway(minio) as gateway:

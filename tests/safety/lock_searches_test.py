@@ -30,7 +30,7 @@ pytestmark = pytest.mark.integration
 
 D = "/local/a/d"
 F = f"{D}/f"
-# The requests for lock files of one write to F. docs/internals/locked-write.md lists them.
+# The requests for lock files of one write to F. docs/internals/locks.md lists them.
 WITH_LOG = {"GET": 7, "PUT": 1, "DELETE": 1}
 WITHOUT_LOG = {"GET": 15, "PUT": 1, "DELETE": 1}
 SHARED = agfs_config(cache={"shared": True})

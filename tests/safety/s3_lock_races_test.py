@@ -382,7 +382,7 @@ def test_one_failed_lock_request_blocks_no_process_if_all_conditions_are_enforce
 
 
 def test_a_write_sends_the_requests_that_its_page_lists(tree):
-    page = (Path(__file__).parents[2] / "docs/internals/locked-write.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/internals/locks.md").read_text()
     rounds = re.findall(r"^\| \d+ \| (\d+) ([A-Z]+) \|", page, re.MULTILINE)
     sent = []
 

@@ -21,7 +21,7 @@ DIAGNOSES = {
     "rclone": "enforced: none; ignored",
 }
 
-# The contract cases that need a feature which the store lacks; docs/reference/tested.md gives the consequences.
+# The contract cases that need a feature which the store lacks; docs/limits.md gives the consequences.
 NEED_EPOCH_RECORD = "*/BackendRestarts.*"  # they count the hits that send no request
 NEED_ATOMIC_PUT = "*.ReadersSeeWholeContentsDuringOverwrites/*:*.CompareAndWriteLosesNoIncrement/*"
 EXCLUDED = {"ceph": [], "garage": [NEED_EPOCH_RECORD], "rclone": [NEED_EPOCH_RECORD, NEED_ATOMIC_PUT]}

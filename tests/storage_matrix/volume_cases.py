@@ -41,7 +41,7 @@ NOT_SUPPORTED = {
     "NamesAreBytes": ("exfat", "smb"),  # they ignore case, and forbid some characters
     "ModesAreAppliedOrRejected": ("exfat", "smb"),  # the mount options decide the modes
     "StatReportsNameSizeKindAndTime": ("exfat", "smb"),  # likewise
-    "RemoveAllToleratesConcurrentWrites": ("smb",),  # stalls in Linux 6.1; see docs/reference/tested.md
+    "RemoveAllToleratesConcurrentWrites": ("smb",),  # stalls in Linux 6.1; see docs/limits.md
     "RejectsTooLongNamesAndPaths": ("bindfs", "sshfs", "smb"),  # the server's own path would exceed 4,095 bytes
 }
 

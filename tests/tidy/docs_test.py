@@ -90,7 +90,7 @@ def test_changelog():
 
 def test_runbook_has_every_alert():
     alerts = re.findall(r"- alert: (\w+)", source.text("deploy/alerts.yml"))
-    assert alerts and re.findall(r"^### (Ragfs\w+)$", source.text("docs/operations/runbook.md"), re.M) == alerts
+    assert alerts and re.findall(r"^### (Ragfs\w+)$", source.text("docs/operations/monitoring.md"), re.M) == alerts
 
 
 def test_runbook_has_every_health_result():
@@ -106,7 +106,7 @@ def test_runbook_has_every_health_result():
     )
     reasons.update(problem.replace("{}", "N") for problem in problems)
     assert len(reasons) >= 18, f"the detector found only {reasons}"
-    assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/runbook.md"))) == set()
+    assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/monitoring.md"))) == set()
 
 
 def package_lists() -> list[str]:
@@ -188,7 +188,7 @@ def test_pages_exist():
         "CHANGELOG.md",
         "CONTRIBUTING.md",
         "ARCHITECTURE.md",
-        "docs/internals/design.md",
+        "docs/internals/cache.md",
         "docs/internals/formats.md",
         "packages/build.txt",
         "run",

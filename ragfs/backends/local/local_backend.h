@@ -11,8 +11,8 @@
 //
 // A whole-file write preserves the file's metadata and hard links. If a rename cannot preserve them, the file is
 // rewritten in place. localfs readers still see the old or the new contents, but a crash can tear the file
-// (docs/operations/durability.md). Appends and writes at an offset happen in place and are not atomic for readers.
-// docs/internals/local-assumptions.md says how these guarantees are kept on NFS, SMB and FUSE, and where they end.
+// (docs/guides/local-storage.md). Appends and writes at an offset happen in place and are not atomic for readers.
+// docs/guides/local-storage.md says how these guarantees are kept on NFS, SMB and FUSE, and where they end.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once

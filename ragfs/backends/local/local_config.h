@@ -14,7 +14,7 @@ namespace ragfs {
 struct LocalConfig {
   // The host directory that is the root of the tree. Required; must exist when the file system is opened.
   std::string root_dir;
-  // Which acknowledged mutations survive a power cut (docs/operations/durability.md). Path-lock files are never synced.
+  // Which acknowledged mutations survive a power cut (docs/guides/local-storage.md). Path-lock files are never synced.
   Durability durability = Durability::sync;
   // Age at which a temporary file counts as left behind by a crash even if its creator may be alive (it runs on another
   // machine, or its PID was reused). Files of dead processes on this machine are stale immediately.

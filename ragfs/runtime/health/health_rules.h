@@ -1,6 +1,6 @@
 // The rules that derive the state of a component, and a hint for the operator, from its probe and its status.
 //
-// docs/operations/runbook.md has an entry for each result. None of the functions sets ComponentHealth::since_ms.
+// docs/operations/monitoring.md has an entry for each result. None of the functions sets ComponentHealth::since_ms.
 // Thread-safety: pure functions.
 #pragma once
 

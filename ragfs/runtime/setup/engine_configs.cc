@@ -48,7 +48,7 @@ std::string find_installed_file(const std::string& name) {
 
 std::unexpected<Error> missing_engine_file(
     std::string_view provider, std::string_view file,
-    std::string_view advice = "see the install layout in docs/getting-started/building.md") {
+    std::string_view advice = "see the install layout in docs/getting-started/install.md") {
   return fail(ErrorCode::config,
               fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
 }

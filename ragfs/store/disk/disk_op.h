@@ -1,4 +1,4 @@
-// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/internals/design.md 8.1, rules 1
+// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/internals/cache.md 8.1, rules 1
 // and 2).
 //
 // After an error that may indicate a disk failure, DiskFence runs a "check": it calls fstat() on the cache directory.

@@ -7,7 +7,7 @@
 //   DiskRecovery   rebuilds the index at startup             DiskProber    detects silent disk failures
 //
 // If the disk fails or hangs, reads are misses and writes return an error. SecondTier decides what to write and when.
-// docs/internals/design.md, section 8, defines the terms record, generation, tombstone and fence.
+// docs/internals/cache.md, section 8, defines the terms record, generation, tombstone and fence.
 // docs/guides/disk-cache.md describes the operation of the tier, and docs/internals/formats.md describes its files.
 //
 // Thread-safety: all methods, including close(), may be called from any thread.

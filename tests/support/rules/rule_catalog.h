@@ -13,7 +13,7 @@ namespace ragfs {
 
 struct RuleInfo {
   Rule rule;
-  std::string_view name;      // as in docs/internals/model.md, scripts and mutant patches
+  std::string_view name;      // as in docs/internals/consistency.md, scripts and mutant patches
   std::string_view sentence;  // what the rule requires
 };
 

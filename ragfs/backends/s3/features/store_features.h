@@ -1,6 +1,6 @@
 // StoreFeatures: what one mount has learned about the optional parts of the S3 API at its store.
 //
-// docs/internals/s3-assumptions.md lists the evidence for each of them, and the fallback.
+// docs/guides/s3.md lists the evidence for each of them, and the fallback.
 // Thread-safety: may be used from any thread.
 #pragma once
 

@@ -1,4 +1,4 @@
-// Keeps a request that may still be in transit from undoing later mutations (docs/internals/s3-writes.md).
+// Keeps a request that may still be in transit from undoing later mutations (docs/internals/locks.md).
 //
 // The IntentLock of its mutation is kept, and stands in the way of exactly those that the request could undo:
 //

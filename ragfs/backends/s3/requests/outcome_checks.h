@@ -1,6 +1,6 @@
 // Outcome checks: find out from the stored objects whether a request that got no proof of success was applied.
 //
-// Each function returns the S3Request::check_outcome for one kind of request. docs/internals/s3-writes.md has the
+// Each function returns the S3Request::check_outcome for one kind of request. docs/internals/locks.md has the
 // rules. `bucket` and the viewed arguments must outlive the request.
 // Thread-safety: may be called from any thread.
 #pragma once
