@@ -108,8 +108,23 @@ EXCEPTIONS = [
 class Module:
     """A process with OpenViking on one of the modules."""
 
-    def __init__(self, process: subprocess.Popen):
-        self._process = process
+    def __init__(self, env: dict):
+        self._env = env
+        self._spawn()
+
+    def _spawn(self) -> None:
+        command = [installed_tool("venv/bin/python3"), SCRIPTS / "ov_conf_worker.py"]
+        self._process = subprocess.Popen(
+            command, env=self._env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
+
+    def close(self) -> None:
+        with self._process:
+            self._process.kill()
+
+    def restart(self) -> None:
+        self.close()
+        self._spawn()
 
     def attempt(self, *call) -> dict:
         print(json.dumps(call), file=self._process.stdin, flush=True)
@@ -140,17 +155,8 @@ def modules(tmp_path, monkeypatch):
     with contextlib.ExitStack() as stack:
         found = []
         for directory in (package, OURS):
-            process = stack.enter_context(
-                subprocess.Popen(
-                    [installed_tool("venv/bin/python3"), SCRIPTS / "ov_conf_worker.py"],
-                    env={**os.environ, "PYTHONPATH": f"{worker_env(directory)['PYTHONPATH']}:{package}"},
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE,
-                    text=True,
-                )
-            )
-            stack.callback(process.kill)
-            found.append(Module(process))
+            env = {**os.environ, "PYTHONPATH": f"{worker_env(directory)['PYTHONPATH']}:{package}"}
+            found.append(stack.enter_context(contextlib.closing(Module(env))))
         yield found
 
 
@@ -269,6 +275,7 @@ def test_a_file_that_upstream_accepts_is_read_alike(modules, minio, redis, tmp_p
         reply = theirs.attempt("start", str(file))
         if "error" in reply:
             print("upstream refuses it:", reply["error"])
+            theirs.restart()  # it remembers an invalid log level, and would refuse every later file for it
             continue
         accepted += 1
         check_read_alike(theirs, ours, file, reply["value"])
