@@ -37,7 +37,7 @@ INTRODUCTIONS = {
 SAME_NOTE = '"Same" means that the difference is within the [error of the measurement](README.md#method).'
 SUMMARY_NOTES = {
     MAIN_PAGE: f"{SAME_NOTE} The sections below have all other results.\n"
-    "RAGFS is also slower in some [single calls on a disk](#python), on [network volumes](#volumes), and in some work "
+    "RAGFS is also slower in some [single calls](#calls), on [network volumes](#volumes), and in some work "
     "on the [FUSE mount](#mount).",
     MICRO_PAGE: SAME_NOTE,
 }

@@ -304,40 +304,20 @@ def degraded(result: dict) -> list[str]:
     ]
 
 
-def python(result: dict) -> list[str]:
-    calls = {
-        "first_read": "first read",
-        "read": "read",
-        "read_1_mib": "read of 1 MiB",
-        "stat": "stat",
-        "ls_small": "ls of a small directory",
-        "ls": "ls of the largest directory",
-        "tree": "tree",
-        "glob": "glob",
-        "grep": "grep",
-        "overwrite": "overwrite",
-        "write_new": "write of a new file",
-        "rm": "rm",
-        "thread_1": "read in a loop, 1 thread",
-        "thread_2": "read in a loop, 2 threads",
-    }
-    result = result | {
-        f"{kind}.{call}": us for kind, times in result["median_us"].items() for call, us in times.items()
-    }
-    rows = [
-        Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}")
-        for call, label in calls.items()
-    ]
-    rows.append(Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read"))
+def calls(result: dict) -> list[str]:
+    rows = result["rows"]
     return [
-        RANGE_NOTE,
-        comparison(result, rows, "upstream", "speed-up"),
-        "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
+        f"Upstream is faster in {result['rows_behind']} of {len(rows)} rows, which come first. "
+        "[calls_scenarios.py](calls_scenarios.py) has the work of each row.\n"
+        "Upstream never syncs, so writes on a disk are compared with `durability: none`; *synced* is our default. "
+        f"A *cold* call is the first of a new process.\nS3 answers after {result['s3_latency_ms']} ms, and a *round* "
+        "is a group of its requests that are sent together.",
         table(
-            ["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
+            ["row", "speed-up", "RAGFS, µs", "upstream, µs", "synced, µs", "rounds", "upstream's rounds"],
             (
-                [label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
-                for call, label in calls.items()
+                [f"`{name}`", with_spread(row["ratio"], row["spread"])]
+                + [row.get(key) for key in ("us", "upstream_us", "synced_us", "rounds", "upstream_rounds")]
+                for name, row in rows.items()
             ),
         ),
         "System calls of all threads, with default settings:",

@@ -45,6 +45,7 @@ class DelayingProxy:
     def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, latency_ms: int, listing_page_ms: int):
         self.requests: list[Request] = []
         self.latency_ms = latency_ms
+        self.is_delaying = lambda: True  # a benchmark may turn the latency off for its preparations
         self.hold_s = 0.0  # a further delay of all requests, except those for the epoch record
         self.last_reply_s = 0.0  # of time.monotonic()
         self._server_port, self._key_delay_s = server_port, listing_page_ms / 1000 / 1000
@@ -71,7 +72,8 @@ class DelayingProxy:
                 body = await reader.readexactly(int(length[1])) if length else b""
                 self.requests.append(describe(head, body))
                 unanswered.append(self.requests[-1])
-                await asyncio.sleep(self.latency_ms / 1000 + (self.hold_s if unanswered[-1].kind != "epoch" else 0))
+                latency_s = self.latency_ms / 1000 if self.is_delaying() else 0
+                await asyncio.sleep(latency_s + (self.hold_s if unanswered[-1].kind != "epoch" else 0))
                 writer.write(head + body)
 
     async def _pass_replies(self, reader, writer, unanswered: list[Request]) -> None:

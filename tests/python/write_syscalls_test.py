@@ -1,4 +1,4 @@
-"""A write to a local directory stays cheap. `bench/run python` compares the same counts with upstream's."""
+"""A write to a local directory stays cheap. `bench/run calls` compares the same counts with upstream's."""
 
 import pytest
 

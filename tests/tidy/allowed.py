@@ -119,6 +119,7 @@ CONSOLE: dict[str, str] = {}
 
 # Python code that changes the search path of modules.
 SEARCH_PATH = {
+    "bench/calls_sites.py": "imports the downloaded package of OpenViking, and then selects a module",
     "tests/harness/stand_in.py": "selects our module or upstream's in a running process",
     "tests/python/drop_in.py": "its server runs without PYTHONPATH, as an installed one does",
     "tests/python/exceptions_worker.py": "imports the downloaded package of OpenViking",
