@@ -65,10 +65,12 @@ for suite in "$@"; do
   [ -x "$root/home/me/ragfs/build/release/ragfs" ] || continue
   # The examples come before ./test, whose packages would hide a missing one.
   pages=docs/getting-started
-  check readme env -C tests python3 -m docs.pages README.md $pages/{openviking,install}.md
+  check readme env -C tests python3 -m docs.pages README.md 'docs/guides/openviking.md#A first run' \
+    "$pages/install.md#From source"
   # Only pip builds this library there, and only if it did not compile everything again.
   check reuse ls build/release/openviking/libragfs_openviking_client.a
-  check first-steps bash -c ". .venv/bin/activate && env -C tests python3 -m docs.pages $pages/{first-steps,building}.md"
+  check first-steps bash -c ". .venv/bin/activate && env -C tests python3 -m docs.pages $pages/first-steps.md \
+    '$pages/install.md#Build options'"
   check test ./test
 done
 exit "$status"

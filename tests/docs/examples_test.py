@@ -12,12 +12,16 @@ from harness.support import BUILD, ROOT
 from pages import SETUP, follow
 
 GETTING_STARTED = ROOT / "docs" / "getting-started"
-# The first has its own test below. The second only builds and installs packages, which tests/packaging does.
-SEPARATE = ("openviking.md", "packages.md")
-PAGES = [ROOT / "README.md", *sorted(page for page in GETTING_STARTED.glob("*.md") if page.name not in SEPARATE)]
+# tests/packaging and tests/containers run the section of install.md on packages.
+SECTIONS = {
+    "README": (ROOT / "README.md", ""),
+    "first-steps": (GETTING_STARTED / "first-steps.md", ""),
+    "install": (GETTING_STARTED / "install.md", "From source"),
+    "building": (GETTING_STARTED / "install.md", "Build options"),
+}
 
 
-def follow_after_setup(page: Path, home: Path, programs: Path, **variables: str) -> None:
+def follow_after_setup(page: Path, heading: str, home: Path, programs: Path, **variables: str) -> None:
     """Provides the results of the SETUP commands from the existing build, and runs all other commands."""
     (home / "build").mkdir()
     (home / "build" / "release").symlink_to(BUILD)
@@ -33,15 +37,16 @@ def follow_after_setup(page: Path, home: Path, programs: Path, **variables: str)
             "TMPDIR": os.environ["TMPDIR"],
             "XDG_RUNTIME_DIR": os.environ["XDG_RUNTIME_DIR"],
         },
+        heading,
     )
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
-def test_page(page, tmp_path):
+@pytest.mark.parametrize(("page", "heading"), SECTIONS.values(), ids=SECTIONS)
+def test_page(page, heading, tmp_path):
     programs = tmp_path / "bin"
     programs.mkdir()
     (programs / "python3").symlink_to(sys.executable)
-    follow_after_setup(page, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
+    follow_after_setup(page, heading, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
 
 
 @pytest.mark.full
@@ -52,7 +57,8 @@ def test_openviking_page(tmp_path):
     server = environment.python.parent / "openviking-server"  # as if OpenViking had been installed here
     server.write_text(f"#!{environment.python}\n{environment.server_program.read_text()}")
     server.chmod(0o755)
-    follow_after_setup(GETTING_STARTED / "openviking.md", tmp_path, server.parent, **environment.variables(tmp_path))
+    page = ROOT / "docs/guides/openviking.md"
+    follow_after_setup(page, "A first run", tmp_path, server.parent, **environment.variables(tmp_path))
 
 
 def test_wrong_examples_are_detected(tmp_path):

@@ -3,8 +3,8 @@
 A `text` block directly after an example is its expected output. Each of its lines must be printed, in that order, and
 "..." matches any text. Uses only the standard library.
 
-As a program, it follows the given pages in the clone, including the commands that install and compile. That changes the
-machine and the home directory, so only scripts/check_fresh_install.sh does it.
+As a program, it follows the given pages, or sections such as "PAGE#Heading", in the clone. That includes the commands
+that install and compile, which change the machine, so only scripts/check_fresh_install.sh does it.
 """
 
 import os
@@ -33,8 +33,12 @@ class Block(NamedTuple):
     follows_block: bool  # only blank lines separate it from the previous block
 
 
-def blocks(page: Path) -> list[Block]:
+def blocks(page: Path, heading: str = "") -> list[Block]:
+    """Returns the blocks of the page, or only those of the second-level section with that heading."""
     text = page.read_text()
+    if heading:
+        before, section = text.split(f"\n## {heading}\n")
+        text = "\n" * (before.count("\n") + 2) + section.split("\n## ")[0]  # keeps the line numbers
     return [
         Block(
             text.count("\n", 0, match.start()) + 1,
@@ -70,12 +74,14 @@ def check_output(place: str, expected: str, output: str) -> None:
         position = found.end()
 
 
-def follow(page: Path, folder: Path, is_skipped, variables: dict[str, str], timeout_s: float = 500) -> None:
-    """Runs the page in `folder` with exactly these variables. Fails if a command fails or prints something else.
+def follow(
+    page: Path, folder: Path, is_skipped, variables: dict[str, str], heading: str = "", timeout_s: float = 500
+) -> None:
+    """Runs the page or section in `folder` with exactly these variables. Fails on an error or another output.
 
     The default ports are replaced with free ones, and OpenAI with a stand-in on loopback.
     """
-    found = blocks(page)
+    found = blocks(page, heading)
     examples = [block for block in found if block.language in ("sh", "python")]
     assert examples, f"{page} has no examples"
     with (
@@ -108,7 +114,8 @@ def main() -> None:
 
     for name in sys.argv[1:]:
         print(f"Following {name}", flush=True)
-        follow(ROOT / name, ROOT, is_repeated, dict(os.environ), timeout_s=7200)
+        page, _, heading = name.partition("#")
+        follow(ROOT / page, ROOT, is_repeated, dict(os.environ), heading, timeout_s=7200)
     print(f"followed {len(sys.argv) - 1} pages")
 
 

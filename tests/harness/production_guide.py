@@ -14,8 +14,8 @@ WITH_MODULE_FILE = VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"}
 GATEWAY_HEADERS = {"X-API-Key": "root-key", "X-OpenViking-Account": "default", "X-OpenViking-User": "default"}
 
 
-def block(heading: str, language: str, number: int = 0) -> str:
-    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def block(heading: str, language: str, number: int = 0, page: Path = GUIDE) -> str:
+    section = page.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return re.findall(rf"```{language}\n(.*?)```", section, re.S)[number]
 
 

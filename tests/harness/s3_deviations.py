@@ -1,4 +1,4 @@
-"""Handlers for a proxy (s3_proxy.py). Each breaks an assumption of docs/guides/s3.md.
+"""Handlers for a proxy (s3_proxy.py). Each breaks an assumption that store_features.h describes.
 
 A deviation is a function of a request and of `forward`, which sends a request to a conforming store.
 """

@@ -17,7 +17,7 @@ CONTENT = "\\ 'old' \u00e9"  # a dump must quote it
 
 def check_procedure(heading: str, folder, root: str, restored_root: str = "", replacements: dict | None = None):
     """The section's first shell block is the backup, and its second one the restore."""
-    section = (ROOT / "docs/operations/backup.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (ROOT / "docs/operations/backup.md").read_text().split(f"\n### {heading}\n")[1].split("\n##")[0]
     for old, new in {"\nragfs ": f"\n{PROGRAM} ", **(replacements or {})}.items():
         section = section.replace(old, new)
     backup, restore = re.findall(r"```sh\n(.*?)```", section, re.S)[:2]

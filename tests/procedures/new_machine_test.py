@@ -124,13 +124,13 @@ def live_and_stop(old: Server, trial: Server) -> Tenants:
 
 
 def rebuild_index(server: Server) -> None:
-    run_block(RECIPE, 1, server.folder)
+    run_block("Rebuilding the index", 0, server.folder)
     server.start("--config", "reindex.conf")
     key = json.loads((server.folder / "reindex.conf").read_text())["server"]["root_api_key"]
     bob = Api(server.port, {"X-API-Key": key, "X-OpenViking-Account": "acme", "X-OpenViking-User": "bob"})
     bob.call("GET", "content/read", uri=RESTRICTED)  # the ACL was lost with the index
     assert client(server, ROOT_KEY).request("GET", "admin/accounts")[0] == 401
-    run_block(RECIPE, 2, server.folder, URL=f"http://127.0.0.1:{server.port}")
+    run_block("Rebuilding the index", 1, server.folder, URL=f"http://127.0.0.1:{server.port}")
     server.stop()
 
 

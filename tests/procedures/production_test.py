@@ -38,6 +38,7 @@ from harness.support import FULL, ROOT, ServerProcess, reserved_port, server_dir
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
+BACKUP_PAGE, UPGRADE_PAGE = ROOT / "docs/operations/backup.md", ROOT / "docs/operations/upgrade.md"
 NOTE = "viking://resources/hello.md"
 LOCK_EXPIRY_S = 30
 
@@ -98,18 +99,18 @@ def api_of(server: Server) -> Api:
     return Api(server.port, headers_of(server.settings))
 
 
-def run_commands(server: Server, heading: str) -> str:
-    """Runs the first shell block of a section. Returns its standard error."""
-    lines = block(heading, "sh").splitlines()
+def run_commands(server: Server, commands: str) -> str:
+    """Runs a block of `ragfs` commands. Returns their standard error."""
+    lines = commands.splitlines()
     return "".join(ragfs(*shlex.split(line)[1:], cwd=server.folder, env=WITH_MODULE_FILE).stderr for line in lines)
 
 
-def run_curl(server: Server, heading: str, number: int = 1) -> str:
-    """Runs a shell block of a section, which must print no error. Returns its output."""
+def run_curl(server: Server, commands: str) -> str:
+    """Runs a shell block, which must print no error. Returns its output."""
     options = shlex.join(
         ["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server.settings).items())]
     )
-    script = block(heading, "sh", number).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
+    script = commands.replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
     done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     return done.stdout
@@ -138,20 +139,20 @@ def test_restore_and_go_back(heading, tmp_path):
         api = api_of(server)
         server.start()
         api.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
-        assert re.fullmatch(r"[0-9.]+ s\n", run_curl(server, "Confirm the gain"))
+        assert re.fullmatch(r"[0-9.]+ s\n", run_curl(server, block("Confirm the gain", "sh", 1)))
         verify = ("--config", "ov.conf", "backup", "verify")
         poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the backup")
         api.call("DELETE", "fs", uri=NOTE)
         assert api.request("GET", "content/read", uri=NOTE)[0] == 404
         poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the trash")
-        [warning] = run_commands(server, "Restore a backup").splitlines()
+        [warning] = run_commands(server, block("Restore a file", "sh", 0, BACKUP_PAGE)).splitlines()
         assert "content/reindex" in warning and "action=coordination" not in server.log()
         assert not is_found(api)
-        run_curl(server, "Restore a backup")
+        run_curl(server, block("Restore a file", "sh", 1, BACKUP_PAGE))
         assert is_found(api)
         server.stop()
 
-        run_commands(server, "Go back")
+        run_commands(server, block("A rollback", "sh", 1, UPGRADE_PAGE))
         try_restore(server)
         server.environment.uninstall()
         with_backups = server.settings["storage"]["agfs"]
@@ -303,7 +304,7 @@ def test_the_advice_after_a_long_outage(kind, seconds, tmp_path):
         server.start()
         server.call("POST", "system/wait", {})
         print(f"not found after the restart: {unindexed(server, uris)}")
-        reply = json.loads(run_curl(server, "When the store fails", 0))
+        reply = json.loads(run_curl(server, block("When the store fails", "sh")))
         print(reply)
         assert reply["result"]["failed_records"] == 0 and not unindexed(server, uris)
 

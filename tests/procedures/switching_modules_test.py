@@ -23,7 +23,7 @@ IN_PERIOD = "action=upgrade_period mount=/local remaining_s="
 
 
 def guide_block(heading: str, number: int) -> str:
-    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = GUIDE.read_text().split(f"# {heading}\n")[1].split("\n##")[0]
     return re.findall(r"```sh\n(.*?)```", section, re.S)[number]
 
 
@@ -118,7 +118,7 @@ class Deployment:
             server.stop()
         if "cache" in self._settings:
             self.shell(server, guide_block("A rollback", 0))
-        self.follow(server, "A rollback", 1)
+        self.follow(server, "A rollback", 2)
         traffic.add(server)
 
     def caches_fully(self, server: Server) -> bool:

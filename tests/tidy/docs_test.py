@@ -90,7 +90,7 @@ def test_changelog():
 
 def test_runbook_has_every_alert():
     alerts = re.findall(r"- alert: (\w+)", source.text("deploy/alerts.yml"))
-    assert alerts and re.findall(r"^### (Ragfs\w+)$", source.text("docs/operations/monitoring.md"), re.M) == alerts
+    assert alerts and re.findall(r"^\| `(Ragfs\w+)`", source.text("docs/operations/monitoring.md"), re.M) == alerts
 
 
 def test_runbook_has_every_health_result():

@@ -1,6 +1,30 @@
 // StoreFeatures: what one mount has learned about the optional parts of the S3 API at its store.
 //
-// docs/guides/s3.md lists the evidence for each of them, and the fallback.
+// Stores differ, mostly without an error, so s3fs relies on a behaviour only with one of three kinds of evidence:
+// - The store is known by its Server header: MinIO, SeaweedFS or AWS. For AWS, the host name must agree, because
+//   rclone's server calls itself AmazonS3 too.
+// - A probe has tested it, once per mount (condition_probe.h, key_probe.h). If a DELETE of a missing key is denied, the
+//   probes' objects get fixed names, so that they do not accumulate.
+// - Each reply shows it.
+//
+// Conditions are probed for each kind of request. If a lock already protects an operation, its condition is sent
+// without a probe, and the first refusal starts one. If the store refuses true conditions, the request is repeated with
+// an unquoted ETag, or else without the condition. If that probe fails, a HEAD decides whether the refusal was right.
+// A GET needs no probe, because the ETag of its reply is compared. A copy has no conditions; a HEAD of the source
+// before the end of a multipart copy detects a change. Without conditions in DeleteObjects, s3fs relies on the lock or
+// sends one DELETE per key.
+//
+// A listing ends with a page that has no token and is not truncated; a short or empty page proves nothing. If a token
+// appears twice, the listing starts again without the delimiter, and fails if that happens again. A key outside the
+// prefix fails the listing, because skipping it could hide a file. s3fs groups the keys itself if the delimiter is
+// ignored. Unless keys are known to be sorted, only a complete listing proves that a key is absent, and scans confirm
+// no cached listings.
+//
+// The status 200 alone does not prove success (outcome_checks.h). If the ETag is not the MD5 of the content, or differs
+// between kinds of request, the cache reads the file again, and a move compares contents. Requests carry Content-MD5,
+// and sign Host, Content-Type and each x-amz- header, as Ceph 19.2.6 requires.
+//
+// docs/guides/s3.md lists what a store must provide, and what the fallbacks cost.
 // Thread-safety: may be used from any thread.
 #pragma once
 
