@@ -16,11 +16,11 @@
 #include "ragfs/cli/mount/mount_command.h"
 #include "ragfs/cli/options/admin_options.h"
 #include "ragfs/cli/options/storage_options.h"
-#include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/terminate.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/runtime/tree/url.h"
 
 namespace ragfs::cli {
 namespace {
@@ -469,7 +469,7 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   }
   session.console().set_json(session.options().json);
   session.console().set_color_disabled(session.options().no_color);
-  if (auto valid = check_root_options(session.options()); !valid) {
+  if (auto valid = check_tree_choice(session.options()); !valid) {
     return session.console().report("usage", valid.error());
   }
   if (auto valid = check_target_options(session, line.app()); !valid) {

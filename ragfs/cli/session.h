@@ -8,7 +8,6 @@
 #include <optional>
 #include <string>
 
-#include "ragfs/cli/options/root_config.h"
 #include "ragfs/cli/output/console.h"
 #include "ragfs/config.h"
 #include "ragfs/config/loader.h"
@@ -17,22 +16,18 @@
 #include "ragfs/path.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/tree/tree_choice.h"
 
 namespace ragfs::cli {
 
-struct GlobalOptions {
-  std::string config_file;
-  std::string root;        // a directory or URL to mount at "/". It may contain a password; print Session::source().
-  CacheOptions cache;      // only with `root`
+struct GlobalOptions : TreeChoice {
   std::string server;      // the URL of a running `ragfs serve`
   std::string token_file;  // contains the access token for `server`; "" = use $RAGFS_TOKEN
   bool json = false;
   bool no_color = false;
   double timeout_s = 0;  // 0 = none
   bool bypass_cache = false;
-  std::optional<bool> exclusive;  // overrides that of every mount that supports it
-  std::string durability;         // overrides that of every persistent mount; "" = as configured
-  std::string log_format;         // of `serve`; overrides log.format; "" = as configured
+  std::string log_format;  // of `serve`; overrides log.format; "" = as configured
 };
 
 class Session {
@@ -82,7 +77,6 @@ class Session {
   Context context() const;
 
  private:
-  std::string config_file() const;  // "" = none
   Result<Config> load_without_overrides(MountsNeeded mounts) const;
   Console& console_;
   const std::string program_;

@@ -1,10 +1,11 @@
-// Converts an Error to the errno that an application receives.
+// Creates and classifies the errors of the mount. errno_of() gives the errno that an application receives.
 // Thread safety: pure functions.
 #pragma once
 
 #include <cerrno>
 
 #include "ragfs/error.h"
+#include "ragfs/fs/errno_of.h"
 
 namespace ragfs::fuse {
 
@@ -27,30 +28,6 @@ template <typename T>
 bool has_lost_race(const Result<T>& result) {
   return is_missing(result) || failed_with(result, ErrorCode::stale_handle) ||
          failed_with(result, ErrorCode::already_exists);
-}
-
-// Returns the errno for `error`. A failure of the storage, such as a timeout, becomes EIO. It never becomes an errno
-// like ENOENT, which the application would take for a fact about the path.
-inline int errno_of(const Error& error) {
-  switch (error.code) {
-    case ErrorCode::not_found: return ENOENT;
-    case ErrorCode::already_exists: return EEXIST;
-    case ErrorCode::permission_denied:
-    case ErrorCode::mount_point_not_found: return EACCES;
-    case ErrorCode::not_a_directory: return ENOTDIR;
-    case ErrorCode::is_a_directory: return EISDIR;
-    case ErrorCode::directory_not_empty: return ENOTEMPTY;
-    case ErrorCode::invalid_path:
-    case ErrorCode::invalid_operation: return error.sys_errno != 0 ? error.sys_errno : EINVAL;
-    case ErrorCode::would_block:
-    case ErrorCode::lock_conflict: return EBUSY;
-    case ErrorCode::too_large: return EFBIG;
-    case ErrorCode::full: return ENOSPC;
-    case ErrorCode::read_only: return EROFS;
-    case ErrorCode::stale_handle: return ESTALE;
-    case ErrorCode::not_supported: return EOPNOTSUPP;
-    default: return EIO;
-  }
 }
 
 }  // namespace ragfs::fuse

@@ -114,7 +114,7 @@ def test_only_the_setup_compares_backend_types():
         "ragfs/backends/",
         "ragfs/config/",
         "ragfs/runtime/setup/",
-        "ragfs/cli/options/",
+        "ragfs/runtime/tree/",
         "ragfs/runtime/caching/log_sources.cc",
     )
     comparison = re.compile(r'[!=]= "(local|mem|s3|sql|kv|queue|serverinfo)fs"')

@@ -12,13 +12,13 @@
 #include "ragfs/base/secret_text.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
-#include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/tree/url.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {

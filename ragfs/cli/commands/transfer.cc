@@ -14,7 +14,6 @@
 #include "ragfs/cli/commands/access_rules.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
-#include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/transfer/copy_privacy.h"
@@ -28,6 +27,8 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
+#include "ragfs/runtime/tree/root_config.h"
+#include "ragfs/runtime/tree/url.h"
 
 namespace ragfs::cli {
 namespace {

@@ -7,8 +7,8 @@
 #include <memory>
 
 #include "ragfs/base/features.h"
-#include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/runtime/tree/url.h"
 
 namespace ragfs::cli {
 namespace {

@@ -20,6 +20,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/transfer/host_directory.h"
+#include "ragfs/runtime/tree/root_config.h"
 
 namespace ragfs::cli {
 namespace {

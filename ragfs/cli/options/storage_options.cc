@@ -7,8 +7,8 @@
 #include <span>
 
 #include "ragfs/cli/commands/commands.h"
-#include "ragfs/cli/options/url.h"
 #include "ragfs/config/scalars.h"
+#include "ragfs/runtime/tree/url.h"
 
 namespace ragfs::cli {
 
@@ -27,20 +27,6 @@ void add_root_options(CLI::App& app, GlobalOptions& options) {
         return parse_byte_size(text) ? "" : "a size such as 512MiB or 2GB is expected";
       })
       ->type_name("SIZE");
-}
-
-Result<void> check_root_options(const GlobalOptions& options) {
-  if (!options.root.empty() && !options.config_file.empty()) {
-    return fail(ErrorCode::invalid_argument, "use --root or --config, not both");
-  }
-  if (!url_scheme(options.config_file).empty()) {
-    return fail(ErrorCode::invalid_argument, "--config needs a file; give a URL with --root");
-  }
-  if (options.root.empty() && options.cache.given()) {
-    return fail(ErrorCode::invalid_argument,
-                "--cache, --cache-size and --cache-dir need --root; in a configuration file, set storage.agfs.cache");
-  }
-  return {};
 }
 
 void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_command) {

@@ -14,8 +14,6 @@ namespace ragfs::cli {
 
 // `options` must outlive `app`.
 void add_root_options(CLI::App& app, GlobalOptions& options);
-// Errors: invalid_argument if --root, --config and the --cache options conflict.
-Result<void> check_root_options(const GlobalOptions& options);
 
 // Adds a top-level command that calls `run`, and returns it.
 using TopLevelCommandAdder = std::function<CLI::App*(const char* name, const char* summary, const char* examples,

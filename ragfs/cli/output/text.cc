@@ -47,18 +47,6 @@ std::vector<std::string_view> split_text(std::string_view text, char separator) 
 
 size_t depth_of(std::string_view rel_path) { return static_cast<size_t>(std::ranges::count(rel_path, '/')); }
 
-std::string format_bytes(uint64_t bytes) {
-  if (bytes < 1024) return fmt::format("{} B", bytes);
-  static constexpr const char* kUnits[] = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
-  double value = static_cast<double>(bytes) / 1024;
-  size_t unit = 0;
-  while (value >= 1023.95 && unit < 5) {  // a larger value would be printed as 1024.0
-    value /= 1024;
-    ++unit;
-  }
-  return fmt::format("{:.1f} {}", value, kUnits[unit]);
-}
-
 std::string format_count(uint64_t count) {
   std::string digits = fmt::format("{}", count);
   for (size_t pos = digits.size(); pos > 3; pos -= 3) digits.insert(pos - 3, ",");

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/size_text.h"
 #include "ragfs/base/terminal_text.h"
 #include "ragfs/file_system.h"
 
@@ -26,8 +27,6 @@ std::vector<std::string_view> split_text(std::string_view text, char separator);
 // The number of directories above the last component of a relative path: 0 for "a", 1 for "a/b".
 size_t depth_of(std::string_view rel_path);
 
-// "1.5 MiB", "312 B".
-std::string format_bytes(uint64_t bytes);
 // "1,234,567".
 std::string format_count(uint64_t count);
 // "1 file", "2 files".

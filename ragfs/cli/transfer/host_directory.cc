@@ -18,15 +18,6 @@ constexpr int64_t kStaleTempAgeNs = 3600 * kNanosPerSecond;
 
 }  // namespace
 
-bool is_host_path_within(const std::string& path, const std::string& ancestor) {
-  const auto resolved = [](const std::string& text) {
-    std::error_code error;
-    const std::filesystem::path canonical = std::filesystem::weakly_canonical(text, error);
-    return (error ? std::filesystem::path(text) : canonical) / "";
-  };
-  return resolved(path).string().starts_with(resolved(ancestor).string());
-}
-
 std::string HostDirectory::host_path(PathView path) const {
   if (path.is_root()) return path_;
   return (path_ == "/" ? "" : path_) + std::string(path.text());

@@ -18,9 +18,6 @@
 
 namespace ragfs::cli {
 
-// Returns true if the host path `path` is `ancestor` or lies below it, after resolving symlinks. Neither has to exist.
-bool is_host_path_within(const std::string& path, const std::string& ancestor);
-
 class HostDirectory {
  public:
   struct Options {

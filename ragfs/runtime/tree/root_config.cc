@@ -1,4 +1,4 @@
-#include "ragfs/cli/options/root_config.h"
+#include "ragfs/runtime/tree/root_config.h"
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -8,18 +8,18 @@
 #include <charconv>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <map>
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/cli/options/url.h"
-#include "ragfs/cli/output/text.h"
-#include "ragfs/cli/transfer/host_directory.h"
+#include "ragfs/base/size_text.h"
 #include "ragfs/clients/s3/aws_profile.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/runtime/tree/url.h"
 
-namespace ragfs::cli {
+namespace ragfs {
 namespace {
 
 constexpr std::string_view kSqliteScheme = "sqlite:";
@@ -197,6 +197,15 @@ Result<void> use_embedded(const CacheOptions& options, Config& config) {
 
 }  // namespace
 
+bool is_host_path_within(const std::string& path, const std::string& ancestor) {
+  const auto resolved = [](const std::string& text) {
+    std::error_code error;
+    const std::filesystem::path canonical = std::filesystem::weakly_canonical(text, error);
+    return (error ? std::filesystem::path(text) : canonical) / "";
+  };
+  return resolved(path).string().starts_with(resolved(ancestor).string());
+}
+
 Result<Config> root_config(const std::string& root, const CacheOptions& cache) {
   Config config = Config::for_root("");
   if (const Result<void> used = use_root(root, config.mounts.front()); !used) {
@@ -225,4 +234,4 @@ std::string describe_root(const std::string& root) {
   return scheme.empty() ? hide_passwords(root) : std::string(scheme) + "://...";
 }
 
-}  // namespace ragfs::cli
+}  // namespace ragfs

@@ -8,7 +8,7 @@
 
 #include "ragfs/error.h"
 
-namespace ragfs::cli {
+namespace ragfs {
 
 // SCHEME://[USER[:PASSWORD]@]HOST[:PORT][/PATH][?NAME=VALUE&...]. All parts are percent-decoded; a missing one is
 // empty.
@@ -36,4 +36,4 @@ std::string_view url_scheme(std::string_view text);
 // may be malformed.
 std::string hide_passwords(std::string_view text);
 
-}  // namespace ragfs::cli
+}  // namespace ragfs

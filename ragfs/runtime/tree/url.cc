@@ -1,12 +1,12 @@
-#include "ragfs/cli/options/url.h"
+#include "ragfs/runtime/tree/url.h"
 
 #include <optional>
+#include <ranges>
 #include <utility>
 
 #include "ragfs/base/encoding.h"
-#include "ragfs/cli/output/text.h"
 
-namespace ragfs::cli {
+namespace ragfs {
 namespace {
 
 constexpr size_t kNoPosition = std::string_view::npos;
@@ -66,7 +66,8 @@ Result<Url> Url::parse(std::string_view text) {
   text.remove_prefix(url.scheme.size() + 3);
   bool decoded = true;
   if (const size_t query = find_query(text); query != kNoPosition) {
-    for (std::string_view name : split_text(text.substr(query + 1), '&')) {
+    for (const auto parameter : std::views::split(text.substr(query + 1), '&')) {
+      std::string_view name(parameter.begin(), parameter.end());
       const std::string_view value = cut_at(name, '=');
       const auto [entry, is_new] = url.parameters.try_emplace(std::string(name));
       if (!is_new) return fail(ErrorCode::invalid_argument, "a parameter is repeated");
@@ -123,4 +124,4 @@ std::string hide_passwords(std::string_view text) {
   return hidden;
 }
 
-}  // namespace ragfs::cli
+}  // namespace ragfs

@@ -11,13 +11,11 @@
 #include "ragfs/config.h"
 
 namespace ragfs {
-class ForeignLocks;
-}
 
-namespace ragfs::cli {
+class ForeignLocks;
 
 // `config` must have a single mount, at "/". Returns nullptr if OpenViking cannot use that type of storage.
 // Does no I/O before the first mutation.
 std::shared_ptr<ForeignLocks> openviking_locks(const Config& config);
 
-}  // namespace ragfs::cli
+}  // namespace ragfs

@@ -9,7 +9,7 @@
 #include "ragfs/config.h"
 #include "ragfs/error.h"
 
-namespace ragfs::cli {
+namespace ragfs {
 
 struct CacheOptions {
   std::string url;                     // of a Redis server; "" = the embedded provider
@@ -26,4 +26,7 @@ Result<Config> root_config(const std::string& root, const CacheOptions& cache);
 // Returns `root` without its password, for messages. Of an invalid URL, only the scheme remains.
 std::string describe_root(const std::string& root);
 
-}  // namespace ragfs::cli
+// Returns true if the host path `path` is `ancestor` or lies below it, after resolving symlinks. Neither has to exist.
+bool is_host_path_within(const std::string& path, const std::string& ancestor);
+
+}  // namespace ragfs

@@ -1,4 +1,4 @@
-#include "ragfs/cli/openviking_locks.h"
+#include "ragfs/runtime/tree/openviking_locks.h"
 
 #include <sys/stat.h>
 
@@ -19,7 +19,7 @@
 #include "ragfs/runtime/instance.h"
 #include "ragfs/runtime/setup/factories.h"
 
-namespace ragfs::cli {
+namespace ragfs {
 namespace {
 
 constexpr std::string_view kOpenVikingMount = "/local";
@@ -187,4 +187,4 @@ std::shared_ptr<ForeignLocks> openviking_locks(const Config& config) {
   return std::make_shared<OpenVikingLocks>(config, *std::move(location));
 }
 
-}  // namespace ragfs::cli
+}  // namespace ragfs

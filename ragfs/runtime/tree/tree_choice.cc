@@ -1,0 +1,134 @@
+#include "ragfs/runtime/tree/tree_choice.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
+#include <utility>
+
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/config/overlay.h"
+#include "ragfs/runtime/tree/openviking_locks.h"
+#include "ragfs/runtime/tree/url.h"
+
+namespace ragfs {
+namespace {
+
+constexpr const char* kDefaultConfigFile = "ragfs.yaml";
+
+Result<void> override_exclusive(Config& config, bool exclusive) {
+  if (std::ranges::none_of(config.mounts, &MountConfig::supports_exclusive)) {
+    return fail(ErrorCode::invalid_argument, "--exclusive: no mount is in S3 or in a database; remove the option");
+  }
+  if (exclusive && config.cache.shared) {
+    return fail(ErrorCode::invalid_argument, "--exclusive has no effect with cache.shared; remove one of them");
+  }
+  for (MountConfig& mount : config.mounts) {
+    if (mount.supports_exclusive()) mount.exclusive = exclusive;
+  }
+  return {};
+}
+
+bool needs_lock_files(const MountConfig& mount) {
+  if (mount.local_dir.empty()) return false;
+  const auto backend = LocalBackend::open({.root_dir = mount.local_dir});
+  if (!backend) return false;  // the start reports it
+  const BackendServices& services = (*backend)->services();
+  return !services.local_root->is_local() && services.check_lock_files().has_value();
+}
+
+// The backend orders hosts with file locks, which stay on one host on some volumes, such as sshfs. Lock files do not.
+void choose_default_locks(Config& config) {
+  if (config.places.contains("storage.agfs.pathlock.provider")) return;
+  if (std::ranges::any_of(config.mounts, needs_lock_files)) config.pathlock.provider = "filesystem";
+}
+
+// Takes the settings on which all users of a tree must agree from the module's file, because an ov.conf cannot hold
+// them. Its other cache settings describe the module's own memory and disks.
+Result<void> adopt_coordination_from_module(Config& config) {
+  const char* const file = std::getenv("RAGFS_CONFIG");
+  if (!config.is_ov_conf || file == nullptr || *file == '\0' || file == config.source) return {};
+  const Result<Config> overlay = load_overlay(file, config.cache);
+  if (!overlay) return fail(ErrorCode::config, "RAGFS_CONFIG: " + overlay.error().message);
+  config.cache.shared = overlay->cache.shared;
+  const RedisSection* server = overlay->cache.coordination_redis();
+  if (server == nullptr) server = config.cache.coordination_redis();
+  CoordinationSection coordination = overlay->cache.coordination;
+  if (server != nullptr) coordination.redis = *server;
+  config.cache.coordination = std::move(coordination);
+  return {};
+}
+
+Result<void> override_durability(Config& config, const std::string& durability) {
+  if (durability != "none" && std::ranges::none_of(config.mounts, &MountConfig::is_persistent)) {
+    return fail(ErrorCode::invalid_argument,
+                fmt::format("--durability {}: every mount keeps its data in memory; remove the option", durability));
+  }
+  for (MountConfig& mount : config.mounts) {
+    if (mount.is_persistent()) mount.durability = durability;
+  }
+  return {};
+}
+
+Result<void> create_cache_directory(const std::string& directory) {
+  std::error_code error;
+  if (std::filesystem::create_directories(directory, error)) {
+    std::filesystem::permissions(directory, std::filesystem::perms::owner_all, error);
+  }
+  if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
+  return {};
+}
+
+}  // namespace
+
+Result<void> check_tree_choice(const TreeChoice& choice) {
+  if (!choice.root.empty() && !choice.config_file.empty()) {
+    return fail(ErrorCode::invalid_argument, "use --root or --config, not both");
+  }
+  if (!url_scheme(choice.config_file).empty()) {
+    return fail(ErrorCode::invalid_argument, "--config needs a file; give a URL with --root");
+  }
+  if (choice.root.empty() && choice.cache.given()) {
+    return fail(ErrorCode::invalid_argument,
+                "--cache, --cache-size and --cache-dir need --root; in a configuration file, set storage.agfs.cache");
+  }
+  return {};
+}
+
+std::string config_file_of(const TreeChoice& choice) {
+  if (!choice.config_file.empty()) return choice.config_file;
+  const char* from_environment = std::getenv("RAGFS_CONFIG");
+  if (from_environment != nullptr && *from_environment != '\0') return from_environment;
+  return ::access(kDefaultConfigFile, F_OK) == 0 ? kDefaultConfigFile : "";
+}
+
+Result<Config> load_tree_config(const TreeChoice& choice, MountsNeeded mounts) {
+  if (!choice.root.empty()) return root_config(choice.root, choice.cache);
+  const std::string file = config_file_of(choice);
+  if (file.empty()) {
+    return fail(ErrorCode::invalid_argument,
+                "no configuration found; use --root DIR or --config FILE, set RAGFS_CONFIG, or create ./ragfs.yaml");
+  }
+  return load_config(file, mounts);
+}
+
+Result<void> apply_tree_choice(const TreeChoice& choice, Config& config) {
+  choose_default_locks(config);
+  RAGFS_RETURN_IF_ERROR(adopt_coordination_from_module(config));
+  if (choice.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(config, *choice.exclusive));
+  if (!choice.durability.empty()) RAGFS_RETURN_IF_ERROR(override_durability(config, choice.durability));
+  return {};
+}
+
+Result<std::unique_ptr<Instance>> open_tree(const TreeChoice& choice, const Config& config, MirrorStart mirror_start) {
+  if (!choice.cache.directory.empty()) {
+    RAGFS_RETURN_IF_ERROR(create_cache_directory(config.cache.embedded.disk.directories.front()));
+  }
+  // A configuration file can choose its path locks, but --root cannot.
+  return Instance::open(config, mirror_start, choice.root.empty() ? nullptr : openviking_locks(config));
+}
+
+}  // namespace ragfs
