@@ -165,6 +165,28 @@ def test_restore_and_go_back(heading, tmp_path):
             server.stop()
 
 
+@pytest.mark.full
+def test_move_from_a_disk_to_replicas(tmp_path):
+    with running_site(tmp_path) as site:
+        single = site.server(DISK)
+        single.start()
+        api_of(single).call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
+        single.stop()
+
+        replica = site.server(REPLICAS, vectors=site.start_vector_server())
+        (replica.folder / "old.conf").write_text(json.dumps(single.settings))
+        (replica.folder / "ov.conf").write_text(json.dumps(replica.settings))
+        run_commands(replica, block("Move to replicas", "sh"))
+        run_block("Rebuilding the index", 0, replica.folder)
+        replica.start("--config", "reindex.conf")
+        run_block("Rebuilding the index", 1, replica.folder, URL=f"http://127.0.0.1:{replica.port}")
+        replica.stop()
+
+        replica.start()
+        assert api_of(replica).call("GET", "content/read", uri=NOTE) == "Hello"
+        assert is_found(api_of(replica))
+
+
 def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:
     """The store fails while `jobs` imports and as many writes start, and while each server gets messages."""
     name, has_ended = f"{kind}-{seconds}", threading.Event()
