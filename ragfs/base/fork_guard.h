@@ -4,7 +4,7 @@
 // - State that the child keeps (tables, memfs, the global state of a C library) changes only inside a DeferFork.
 // - State that belongs to one process (connections, threads, waiters) is replaced by a ForkGuard with abandon().
 // - A descriptor whose copy would keep a lock or a connection alive gets close_on_fork().
-// vfork() and posix_spawn() run no handlers and are not covered. docs/internals/cache.md 3.10 lists the users.
+// vfork() and posix_spawn() run no handlers and are not covered. See docs/internals/cache.md, "fork()".
 // Thread-safety: a ForkGuard may be created and destroyed on any thread. A DeferFork stays on its thread.
 #pragma once
 

@@ -1,5 +1,5 @@
-// The disk tier on real file systems whose device fails, is frozen or has bad blocks (docs/internals/cache.md 8.1,
-// rule 6).
+// The disk tier on real file systems whose device fails, is frozen or has bad blocks
+// (docs/internals/cache.md#the-fence, rule 6).
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <gtest/gtest.h>

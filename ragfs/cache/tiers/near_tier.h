@@ -1,4 +1,4 @@
-// NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/internals/cache.md 3.7).
+// NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/internals/cache.md).
 //
 // It stores the same envelopes (format/envelope.h) as the provider, so its entries are validated in the same way. This
 // class only stores entries and counts events. CacheReader validates the entries, and CacheWriter deletes them.

@@ -1,5 +1,5 @@
-// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/internals/cache.md 8.1, rules 1
-// and 2).
+// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/internals/cache.md#the-fence,
+// rules 1 and 2).
 //
 // After an error that may indicate a disk failure, DiskFence runs a "check": it calls fstat() on the cache directory.
 // That call fails once the file system has shut down because its device is dead. DiskFence then fences the disk, which

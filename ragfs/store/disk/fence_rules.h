@@ -1,4 +1,4 @@
-// FenceRule: test switches that each disable one rule of disk failure handling (docs/internals/cache.md 8.1).
+// FenceRule: test switches that each disable one rule of disk failure handling (docs/internals/cache.md#the-fence).
 //
 // A test disables a rule with FenceRuleSwitch to show that the rule is needed. Without RAGFS_TEST_HOOKS, fence_rule()
 // is the constant `true`. The comment on each rule states the normal behavior, with the rule enabled. The product code
