@@ -85,7 +85,8 @@ def bucket_and_models(folder: Path):
             "MODEL_URL": models.url.replace("127.0.0.1", HOST),
             "MODEL_API_KEY": "unused",
         }
-        assert re.findall(r"^(\w+)=", (ROOT / GUIDE).read_text(), re.MULTILINE) == list(variables)
+        section = (ROOT / GUIDE).read_text().split("\n### Two replicas on one bucket\n")[1].split("\n##")[0]
+        assert re.findall(r"^(\w+)=", section, re.MULTILINE) == list(variables)
         (folder / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
         yield models
 
