@@ -30,7 +30,7 @@ constexpr const char* kUnidentifiedEffect =
 
 using Trailer = std::array<char, kTrailerBytes>;
 
-// Returns the key's hash in little-endian byte order. This is a stored format (docs/guides/redis.md).
+// Returns the key's hash in little-endian byte order. This is a stored format (docs/internals/formats.md).
 Trailer trailer_of(const CacheKey& key) {
   Trailer out;
   const uint64_t hash = hash64(key.text());
