@@ -207,6 +207,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
 
 void AsyncLocks::complete(Waiter& waiter, const ClientResult<LockSetRef>& result) {
   --waiter_count_;
+  waiter.timer.reset();
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
   if (completions_++ == 0) gc_was_enabled_ = PyGC_Disable() != 0;
@@ -283,8 +284,13 @@ void AsyncLocks::finish(const Attempt& attempt) {
 
 int64_t AsyncLocks::due_ns(Queue& queue) {
   Deadline deadline;
-  for (const Waiter& waiter : queue.waiters) deadline = Deadline::earlier(deadline, waiter.timeout.deadline());
-  if (manager_.has_local_conflict(queue.requests, queue.owner_lock_set)) {
+  const bool has_local_conflict = manager_.has_local_conflict(queue.requests, queue.owner_lock_set);
+  for (Waiter& waiter : queue.waiters) {
+    deadline = Deadline::earlier(deadline, waiter.timeout.deadline());
+    const bool must_wait = queue.poll_ns != 0 || (has_local_conflict && waiter.timeout_ms > 0);
+    if (must_wait && !waiter.timer) waiter.timer = std::make_unique<LockWaitStats::Timer>(manager_.wait_stats());
+  }
+  if (has_local_conflict) {
     queue.poll_ns = 0;  // the release makes the queue due at once
     return deadline.at_monotonic_ns();
   }

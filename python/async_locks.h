@@ -57,8 +57,9 @@ class AsyncLocks {
     int64_t timeout_ms = 0;
     int64_t arrival_ns = 0;  // monotonic
     LockTimeout timeout;
-    PyObject* loop = nullptr;    // owned; accessed only with the GIL
-    PyObject* future = nullptr;  // owned; accessed only with the GIL
+    PyObject* loop = nullptr;                               // owned; accessed only with the GIL
+    PyObject* future = nullptr;                             // owned; accessed only with the GIL
+    std::unique_ptr<LockWaitStats::Timer> timer = nullptr;  // set while it waits for another owner
   };
   struct Queue {
     std::vector<LockRequest> requests;

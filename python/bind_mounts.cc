@@ -75,7 +75,9 @@ py::dict stats_dict(const MountOperations& stats) {
     py::dict item;
     item["count"] = sum.count;
     item["total_time_us"] = sum.total_ns / kNsPerUs;
-    item["min_time_us"] = sum.timed == 0 ? UINT64_MAX : sum.min_ns / kNsPerUs;
+    // Upstream gives UINT64_MAX only for an operation that was never called, which OpenViking does not display. Our
+    // batches and most cache hits are counted but not timed, so an operation with calls may have no minimum yet.
+    item["min_time_us"] = sum.count == 0 ? UINT64_MAX : std::min(sum.min_ns, sum.max_ns) / kNsPerUs;
     item["max_time_us"] = sum.max_ns / kNsPerUs;
     item["avg_time_us"] =
         sum.count == 0 ? 0.0 : static_cast<double>(sum.total_ns) / static_cast<double>(kNsPerUs * sum.count);
@@ -183,9 +185,11 @@ void cache_metrics(const CacheReport& report, MetricList& out) {
   out.counter("ragfs_cache_policy_bypasses_total", py::dict(), count("bypass"));
 }
 
+// OpenViking rejects all metrics if one has the label `mount`. The series are distinct without it, because only /local
+// can have backups.
 void backup_metrics(const BackupStatus& status, MetricList& out) {
   for (const auto& [name, value] : metrics_of(status)) {
-    const py::dict series = labels({{"mount", status.mount}, {"backend", status.name}});
+    const py::dict series = labels({{"backend", status.name}});
     if (name.ends_with("_total")) {
       out.counter(name, series, static_cast<uint64_t>(value));
     } else {
@@ -203,7 +207,7 @@ py::object metrics(BoundClient& self) {
   out.counter("lock_descendant_scans_total", py::dict(), locks.descendant_scans);
   out.gauge("lock_stale", 0.0);  // not measured; reported because upstream has this series
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
-  out.gauge("lock_waiting", static_cast<double>(locks.waiting));
+  out.gauge("lock_waiting", static_cast<double>(self.client->instance().locks().waits().waiting));
   std::vector<MountOperations> mounts = value_or_throw(self.client->mounts().stats(std::nullopt));
   for (MountOperations& mount : mounts) {
     for (OperationSnapshot& operation : mount.operations) {
@@ -254,7 +258,7 @@ py::object cache_stats(BoundClient& self) {
   out["on"] = report.on;
   out["provider"] = report.provider;
   out["state"] = report.state;
-  out["availability"] = report.availability;
+  out["availability"] = without_gil([&] { return self.client->instance().health().report().availability_of(report); });
   out["coordination"] = coordination;
   out["hits"] = report.hits;
   out["misses"] = report.misses;

@@ -169,6 +169,9 @@ class CacheProvider {
 
   // The local disks of this process, in the order of the configuration. Does no I/O. The default returns none.
   virtual std::vector<ProviderDisk> disks() const { return {}; }
+  // Tests the serving disks with a write, and takes those that fail out of service. Returns when disks() shows the
+  // results, or at the deadline. The default does nothing.
+  virtual void test_disks(Deadline /*deadline*/) {}
   // Copies these objects from memory to the local disks, and waits until they are written or the deadline has passed.
   // Best effort. A bulk load calls it after each batch, so that it cannot outrun the disks. The default does nothing.
   virtual void offload(std::span<const CacheKey> /*keys*/, Deadline /*deadline*/) {}

@@ -20,7 +20,9 @@ MetricsPage collect_metrics(const Instance& instance) {
   add_health_metrics(page, instance.health().report());
   const LockReport locks = instance.locks().manager().report();
   page.add("ragfs_lock_active", static_cast<double>(locks.active));
-  page.add("ragfs_lock_waiting", static_cast<double>(locks.waiting));
+  const LockWaitTotals waits = instance.locks().waits();
+  page.add("ragfs_lock_waiting", static_cast<double>(waits.waiting));
+  page.add("ragfs_lock_wait_seconds_total", static_cast<double>(waits.wait_ns) / 1e9);
   page.add("ragfs_lock_conflicts_total", static_cast<double>(locks.conflicts_total));
   page.add("ragfs_lock_stale_removed_total", static_cast<double>(locks.stale_removed));
   return page;

@@ -153,7 +153,7 @@ void Coordinator::require_revalidation(std::span<const ObjectId> objects) {
   parts_->follower.report_change();
 }
 
-bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follower.unwatched_until().is_never(); }
+Deadline Coordinator::upgrade_period_end() const noexcept { return parts_->follower.unwatched_until(); }
 
 void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
   parts_->follower.set_unwatched(std::move(reason), until, startup);

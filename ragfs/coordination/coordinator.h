@@ -188,7 +188,8 @@ class Coordinator {
   // `until` is for the upgrade period, in which OpenViking's own module may still write without using the log. The
   // first read after that time clears the reason.
   void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
-  bool is_in_upgrade_period() const noexcept;
+  bool is_in_upgrade_period() const noexcept { return !upgrade_period_end().is_never(); }
+  Deadline upgrade_period_end() const noexcept;  // never() outside such a period
   CoordinationStatus status() const;
   // Call this in a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may
   // be called. The destructor then frees nothing.

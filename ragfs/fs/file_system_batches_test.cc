@@ -87,7 +87,8 @@ TEST_F(Wrappers, ReadManyCallsEachMountOnce) {
   EXPECT_EQ(first->batches, 1);
   EXPECT_EQ(second->batches, 1);
   EXPECT_EQ(stats->stats().snapshot(Operation::read).count, 5U);
-  EXPECT_EQ(stats->stats().snapshot(Operation::read).errors, 2U);
+  EXPECT_EQ(stats->stats().snapshot(Operation::read).errors, 1U) << "the missing file is no error";
+  EXPECT_EQ(stats->stats().errors(ErrorCode::not_found), 1U);
 }
 
 TEST_F(Wrappers, StatManyMatchesStat) {

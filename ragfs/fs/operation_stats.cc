@@ -35,13 +35,23 @@ constexpr std::array<std::string_view, static_cast<size_t>(Operation::read_dirs_
 };
 static_assert(!kNames.back().empty(), "a name for every Operation");
 
+// Whether the result only says that a path is missing, or that a directory exists already. Callers such as OpenViking
+// ask in this way all the time, so counting it as an error would hide the real ones.
+bool is_ordinary_answer(Operation operation, ErrorCode code) {
+  using enum Operation;
+  if (code == ErrorCode::already_exists) return operation == mkdir;
+  const bool is_lookup = is_sampled(operation) || operation == read_internal_dir || operation == resolve ||
+                         operation == tree || operation == glob || operation == grep;
+  return code == ErrorCode::not_found && (is_lookup || operation == remove || operation == remove_all);
+}
+
 }  // namespace
 
 std::string_view operation_name(Operation operation) { return kNames[static_cast<size_t>(operation)]; }
 
 void OperationStats::record_error(Operation operation, ErrorCode code) noexcept {
   const size_t slot = thread_slot();
-  add_in_slot(stripes_[slot].failures[index(operation)], slot, 1);
+  if (!is_ordinary_answer(operation, code)) add_in_slot(stripes_[slot].failures[index(operation)], slot, 1);
   add_in_slot(stripes_[slot].codes[static_cast<size_t>(code)], slot, 1);
 }
 

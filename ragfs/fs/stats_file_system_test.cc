@@ -70,8 +70,8 @@ TEST_F(StatsTest, ErrorsAreCountedByKind) {
   EXPECT_FALSE(outer_.read(ctx_, P("/none"), 0, 0));
   EXPECT_FALSE(outer_.stat(ctx_, P("/none")));
   EXPECT_FALSE(outer_.read(ctx_, PathView(), 0, 0));
-  EXPECT_EQ(outer(Operation::read).errors, 2U);
-  EXPECT_EQ(outer(Operation::stat).errors, 1U);
+  EXPECT_EQ(outer(Operation::read).errors, 1U);
+  EXPECT_EQ(outer(Operation::stat).errors, 0U) << "the lookup of a missing file is no error";
   EXPECT_EQ(outer_.stats().errors(ErrorCode::not_found), 2U);
   EXPECT_EQ(outer_.stats().errors(ErrorCode::is_a_directory), 1U);
   EXPECT_EQ(outer_.stats().errors(ErrorCode::io), 0U);
@@ -91,7 +91,7 @@ TEST_F(StatsTest, CountsOfManyThreadsAreExact) {
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(outer(Operation::read).count, 8000U);
   EXPECT_EQ(inner(Operation::read).count, 8000U);
-  EXPECT_EQ(outer(Operation::stat).errors, 8000U);
+  EXPECT_EQ(outer(Operation::stat).count, 8000U);
   EXPECT_EQ(outer_.stats().errors(ErrorCode::not_found), 8000U);
   // One call in 64 per thread, plus at most one per thread from rounding.
   EXPECT_GE(outer(Operation::read).timed, 8000U / 64);

@@ -66,8 +66,10 @@ Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> reques
   Result<PathLockTable::Held> queued = queue_.acquire(requests, Deadline::at_ns(0));
   if (!queued && timeout_ms > 0) {
     const LockWait waiting;
+    const LockWaitStats::Timer timer(queue_waits_);
     queued = queue_.acquire(requests, deadline);
   }
+  if (!queued) ++queue_refusals_;
   if (!queued) return std::unexpected(deadline.expired() ? lock_timeout_error(timeout_ms) : std::move(queued.error()));
   if (!config_.make_store && state_.load() == nullptr) return Guard{*std::move(queued), {}};
   auto granted = manager().hold(to_lock_requests(requests, make_parents), deadline.remaining_ns() / kNsPerMs);
@@ -111,6 +113,18 @@ void PathLocks::stop_renewal() {
 bool PathLocks::has_lock_sets() const {
   State* const current = state_.load();
   return current != nullptr && current->manager.report().active > 0;
+}
+
+LockWaitTotals PathLocks::waits() const {
+  LockWaitTotals totals;
+  queue_waits_.add_to(totals);
+  if (State* const current = state_.load()) current->manager.wait_stats().add_to(totals);
+  return totals;
+}
+
+uint64_t PathLocks::refusals() const {
+  State* const current = state_.load();
+  return queue_refusals_ + (current == nullptr ? 0 : current->manager.report().conflicts_total);
 }
 
 void PathLocks::shut_down() { std::unique_ptr<State>(state_.exchange(nullptr)).reset(); }

@@ -51,6 +51,9 @@ class PathLocks {
   LockManager& manager() { return state().manager; }
   // Whether this process has any lock set. Unlike manager(), this method never waits for running mutations.
   bool has_lock_sets() const;
+  // The waits for other owners, and the number of requests that failed because of one. These never wait either.
+  LockWaitTotals waits() const;
+  uint64_t refusals() const;
   // Returns the object that manages the lock files if pathlock.provider is `filesystem`, and otherwise nullptr.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 
@@ -95,6 +98,8 @@ class PathLocks {
   const PathLocksConfig config_;
   int64_t started_ns_ = 0;  // the wall clock time of wait_for_orphans(), or 0 if it was not called
   PathLockTable queue_;
+  LockWaitStats queue_waits_;
+  std::atomic<uint64_t> queue_refusals_{0};
   std::atomic<State*> state_{nullptr};  // owned; created on first use in each process
   const ForkGuard fork_guard_;
 };

@@ -1397,11 +1397,59 @@ components:
         count: {type: integer, minimum: 0}
         sum_ns: {type: integer, minimum: 0}
         buckets: {type: array, items: {type: integer, minimum: 0}}
+    Component:
+      type: object
+      additionalProperties: false
+      required: [kind, name, type, state, reason, hint, since]
+      properties:
+        kind: {enum: [mount, provider, disk, backup]}
+        name: {type: string}
+        type: {type: string}
+        state: {enum: [ok, degraded, down]}
+        reason: {type: string}
+        hint: {type: string}
+        since: {type: string, format: date-time}
+        coordination: {enum: [host, redis, revalidate], description: Only for a cached mount.}
+        writes_failing: {enum: [true], description: Only for a mount that can be read but not written.}
+        pending: {type: integer, description: Only for a backup. Changed paths that are not copied yet.}
+        lag_seconds: {type: number, description: Only for a backup. Age of the oldest pending change.}
+        errors: {type: integer, description: Only for a backup. Failures since the start.}
+    Problems:
+      description: The components that have failed or are slow, as of their last probe.
+      type: array
+      items:
+        type: object
+        additionalProperties: false
+        required: [subject, reason, hint]
+        properties:
+          subject: {type: string}
+          reason: {type: string}
+          hint: {type: string}
+    S3Requests:
+      description: The HTTP requests of one mount to its store. A retry counts as another request.
+      type: object
+      additionalProperties: false
+      required: [kinds, errors, sent_bytes, received_bytes]
+      properties:
+        kinds:
+          type: object
+          additionalProperties: false
+          patternProperties:
+            '^(list|get|head|put|copy|delete|other)$':
+              type: object
+              additionalProperties: false
+              required: [requests, latency]
+              properties:
+                requests: {type: integer, minimum: 0}
+                latency: {$ref: '#/components/schemas/Histogram'}
+        errors: {type: integer, minimum: 0}
+        sent_bytes: {type: integer, minimum: 0}
+        received_bytes: {type: integer, minimum: 0}
     Status:
       description: Totals since the start. They can decrease after an unmount.
       type: object
       additionalProperties: false
-      required: [version, uptime_ms, requests, cache, backend, tiers]
+      required: [version, uptime_ms, requests, cache, backend, s3, locks, components, problems, tiers]
       properties:
         version: {type: string}
         uptime_ms: {type: integer, minimum: 0}
@@ -1412,7 +1460,7 @@ components:
           required: [total, errors, latency]
           properties:
             total: {type: integer, minimum: 0}
-            errors: {type: integer, minimum: 0}
+            errors: {type: integer, minimum: 0, description: The lookup of a missing file is no error.}
             latency: {$ref: '#/components/schemas/Histogram'}
         cache:
           type: object
@@ -1423,6 +1471,8 @@ components:
             'on': {type: boolean}
             provider: {type: string}
             availability: {type: string}
+            saved_reads: {type: integer, minimum: 0, description: Hits without the first read of a prefetched entry.}
+            saved_bytes: {type: integer, minimum: 0, description: File content that the storage did not have to send.}
             provider_hits: {type: integer, description: Keys that a remote provider has returned.}
             provider_misses: {type: integer, description: Keys that a remote provider did not have.}
             coordination: {$ref: '#/components/schemas/Coordination'}
@@ -1436,6 +1486,22 @@ components:
           properties:
             requests: {type: integer, minimum: 0}
             latency: {$ref: '#/components/schemas/Histogram'}
+        s3:
+          type: object
+          additionalProperties: false
+          patternProperties: {'^/': {$ref: '#/components/schemas/S3Requests'}}
+        locks:
+          description: The waits for path locks that another owner held.
+          type: object
+          additionalProperties: false
+          required: [waits, wait_ns, waiting, refused]
+          properties:
+            waits: {type: integer, minimum: 0, description: Waits that have ended.}
+            wait_ns: {type: integer, minimum: 0, description: Their total duration.}
+            waiting: {type: integer, minimum: 0, description: Callers that wait now.}
+            refused: {type: integer, minimum: 0, description: Requests that did not get their lock.}
+        components: {type: array, items: {$ref: '#/components/schemas/Component'}}
+        problems: {$ref: '#/components/schemas/Problems'}
         tiers:
           type: array
           items:
@@ -1447,6 +1513,7 @@ components:
               name: {type: string}
               state: {type: string}
               objects: {type: integer, minimum: 0}
+              cached_bytes: {type: integer, minimum: 0, description: Only in memory. The size of the objects.}
               used_bytes: {type: integer, minimum: 0}
               capacity_bytes: {type: integer, minimum: 0}
     WarmReport:
@@ -1678,23 +1745,7 @@ components:
         components:
           type: array
           description: Empty unless the caller has the metrics or admin scope.
-          items:
-            type: object
-            additionalProperties: false
-            required: [kind, name, type, state, reason, hint, since]
-            properties:
-              kind: {enum: [mount, provider, disk, backup]}
-              name: {type: string}
-              type: {type: string}
-              state: {enum: [ok, degraded, down]}
-              reason: {type: string}
-              hint: {type: string}
-              since: {type: string, format: date-time}
-              coordination: {enum: [host, redis, revalidate], description: Only for a cached mount.}
-              writes_failing: {enum: [true], description: Only for a mount that can be read but not written.}
-              pending: {type: integer, description: Only for a backup. Changed paths that are not copied yet.}
-              lag_seconds: {type: number, description: Only for a backup. Age of the oldest pending change.}
-              errors: {type: integer, description: Only for a backup. Failures since the start.}
+          items: {$ref: '#/components/schemas/Component'}
         checked_ms_ago: {type: integer, minimum: -1}
     Ready:
       type: object
@@ -1755,6 +1806,7 @@ components:
               type: object
               description: How often all entries came to need revalidation, by cause.
               additionalProperties: {type: integer, minimum: 0}
+            upgrade_period_left_ms: {type: integer, minimum: 1, description: Absent outside an upgrade period.}
             scan_warning: {type: string, description: Why the last scan was incomplete. Absent if it was complete.}
     CacheStats:
       type: object
@@ -1784,7 +1836,8 @@ components:
                 p99_ns: {type: integer, minimum: 0}
         inflight_active: {type: integer, minimum: 0}
         retry_pending: {type: integer, minimum: 0}
-        availability: {enum: ['', 'off', active, closed]}
+        availability: {enum: ['', 'off', active, down, closed]}
+        problems: {$ref: '#/components/schemas/Problems'}
         coordination: {$ref: '#/components/schemas/Coordination'}
         configured: {type: boolean}
         'on': {type: boolean}

@@ -141,6 +141,15 @@ def test_background_reports_unusable_storage(s3_root, directory):
     assert not mounts_at(directory)
 
 
+def test_stats_shows_the_s3_requests_of_the_mount(s3_root, mount):
+    mounted = mount(s3_root)
+    (mounted / "a.md").write_text("text")
+    assert not (mounted / "missing").exists()
+    stats = mounted.json("stats")
+    assert stats["s3"]["/"]["kinds"]["put"]["mean_ns"] > 0 and stats["errors"] == 0 and stats["locks"]["waits"] == 0
+    assert f"version     {stats['version']}\n" in mounted.ragfs("stats")
+
+
 def test_operator_commands_reach_the_mount(sqlite_root, mount):
     mounted = mount(sqlite_root)
     (mounted / "a.md").write_text("text")

@@ -187,6 +187,39 @@ def test_move_from_a_disk_to_replicas(tmp_path):
         assert is_found(api_of(replica))
 
 
+@pytest.mark.parametrize("heading", [DISK, S3, REPLICAS], ids=["disk", "s3", "replicas"])
+def test_openvikings_own_collectors_and_stats(heading, tmp_path):
+    with running_site(tmp_path) as site:
+        server = site.server(heading)
+        server.settings["server"]["observability"] = {"metrics": {"enabled": True}}
+        api = api_of(server)
+        server.start()
+        api.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
+        for _ in range(5):
+            api.call("GET", "content/read", uri=NOTE)
+            api.call("GET", "fs/tree", uri="viking://resources")
+        assert api.request("GET", "content/read", uri="viking://resources/missing.md")[0] == 404
+
+        names = ("ragfs_operation_results_total", "ragfs_cache_requests_total", "ragfs_multiwrite_lag_seconds")
+
+        def has_our_series() -> bool:  # a collector that is too slow for one scrape is left out of it
+            page = api.request("GET", "/metrics")[1].decode()
+            return all(f"\nopenviking_{name}" in page for name in (*names, "lock_active"))
+
+        assert wait_until(has_our_series, 60), api.request("GET", "/metrics")[1]
+        table = api.call("GET", "observer/filesystem")["status"]
+        rows = re.findall(r"\| +\w+ +\| +\d+ +\| +[\d.]+ +\| +([\d.]+) +\| +([\d.]+) +\|", table)
+        assert len(rows) > 3 and all(float(minimum) <= float(maximum) for minimum, maximum in rows), table
+        assert api.call("GET", "observer/lock")["is_healthy"]
+
+        command = ("--config", "ov.conf", "stats")
+        print(ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE).stdout)
+        stats = json.loads(ragfs("--json", *command, cwd=server.folder, env=WITH_MODULE_FILE).stdout)
+        assert stats["saved"]["reads"] > 0 and stats["saved"]["bytes"] > 0 and len(stats["backups"]) == 1
+        assert list(stats["s3"]) == ([] if heading == DISK else ["/local"])
+        assert stats["errors"] == 0, api.call("GET", "observer/filesystem")
+
+
 def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:
     """The store fails while `jobs` imports and as many writes start, and while each server gets messages."""
     name, has_ended = f"{kind}-{seconds}", threading.Event()

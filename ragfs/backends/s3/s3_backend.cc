@@ -331,6 +331,8 @@ std::vector<BackendMetric> S3Backend::metrics() const {
                       {{"kind", kS3CallNames[i]}},
                       latency.exported_buckets()});
   }
+  const int64_t round_trip_ns = stats().round_trips.median_ns(Clock::system().monotonic_ns());
+  series.push_back({"ragfs_s3_round_trip_seconds", static_cast<double>(round_trip_ns) / 1e9});
   count("ragfs_s3_retries_total", stats().retries);
   count("ragfs_s3_errors_total", stats().throttled, "throttled");
   count("ragfs_s3_errors_total", stats().server_errors, "server");

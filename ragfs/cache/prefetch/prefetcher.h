@@ -58,6 +58,7 @@ class Prefetcher {
   void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
     if (unread_.size() != 0) {
       if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]] {
+        count(CacheCounter::prefetch_hit_bytes, payload.size());
         count_use(path, *note, may_trigger);
       }
     }

@@ -25,6 +25,7 @@ enum class CacheCounter : uint8_t {
   prefetch_triggered,  // accesses, such as reads or listings, that started a prefetch
   prefetch_filled,     // entries that were prefetched
   prefetch_hit,        // prefetched entries that were then read
+  prefetch_hit_bytes,  // the part of bytes_from_cache that those first reads returned
   prefetch_waste,      // prefetched entries that were evicted or changed before any read, or unread for too long
   prefetch_dropped,    // prefetch tasks dropped because of a full queue, an exhausted byte budget or a shutdown
   prefetch_cooldown,   // prefetches skipped because the same access had started one shortly before
@@ -84,6 +85,7 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "prefetch_triggered",
     "prefetch_filled",
     "prefetch_hit",
+    "prefetch_hit_bytes",
     "prefetch_waste",
     "prefetch_dropped",
     "prefetch_cooldown",

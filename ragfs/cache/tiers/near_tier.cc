@@ -48,7 +48,7 @@ std::vector<ProviderMetric> NearTier::metrics() const {
     metrics.push_back({std::string(kNames[i]), static_cast<double>(counters_.read(i))});
   }
   for (const ProviderMetric& metric : memory_->metrics()) {
-    for (const std::string name : {"capacity_bytes", "bytes", "objects", "evictions_total"}) {
+    for (const std::string name : {"capacity_bytes", "bytes", "cached_bytes", "objects", "evictions_total"}) {
       if (metric.name == "dram_" + name) metrics.push_back({"near_" + name, metric.value});
     }
   }

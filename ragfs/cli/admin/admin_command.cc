@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/stop_signals.h"
@@ -109,11 +110,23 @@ Error unexpected_result(const std::exception& error) {
   return {ErrorCode::serialization, fmt::format("unexpected reply; do the versions of RAGFS differ? {}", error.what())};
 }
 
+void refresh_health(const AdminTarget& target, Deadline deadline) {
+  constexpr int64_t kMaxWaitNs = 4 * kNsPerSec;
+  if (!target.is_local_process()) return;  // the HTTP server probes its components periodically
+  // If the process does not respond, the caller's next request reports that.
+  (void)target.call("health", Json::object(), Deadline::in_ns(std::min(kMaxWaitNs, deadline.remaining_ns() / 2)));
+}
+
 void print_coordination(Console& console, const Json& coordination) {
   for (const auto& [mount, status] : coordination.items()) {
     const std::string reason = console.name(status.at("reason").get<std::string>());
     console.line(fmt::format("mode        {} for {}{}{}", console.name(status.at("mode").get<std::string>()),
                              console.name(mount), reason.empty() ? "" : ": ", reason));
+    if (status.contains("upgrade_period_left_ms")) {
+      const auto left_s = (status.at("upgrade_period_left_ms").get<uint64_t>() + 999) / 1000;
+      console.line(fmt::format("upgrade     {} min {} s left for {}; until then, no read counts as a hit", left_s / 60,
+                               left_s % 60, console.name(mount)));
+    }
     if (status.contains("scan_warning")) {
       console.line(fmt::format("warning     {}: {}", console.name(mount),
                                console.name(status.at("scan_warning").get<std::string>())));

@@ -37,6 +37,10 @@ ExitCode run_admin_command(Session& session, const AdminCommand& command, const 
 // Returns the error for a result that lacks a member or has one of the wrong type.
 Error unexpected_result(const std::exception& error);
 
+// Makes a local process probe its components, so that its next report is current. An idle process may not have noticed
+// an outage. Uses at most half of the time until `deadline`.
+void refresh_health(const AdminTarget& target, Deadline deadline);
+
 // Prints one line for each mount in the member "coordination" of a result.
 void print_coordination(Console& console, const Json& coordination);
 

@@ -6,6 +6,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/admin/admin_command.h"
+#include "ragfs/cli/admin/status_summary.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
@@ -49,6 +50,7 @@ void print_cache_stats(Console& console, const Json& stats) {
   const std::string provider = text_in(console, stats, "provider");
   console.line(fmt::format("provider    {} (breaker {})", provider, text_in(console, stats, "state")));
   console.line("status      " + text_in(console, stats, "availability"));
+  print_problems(console, stats);
   print_coordination(console, stats.at("coordination"));
   const uint64_t hits = count_in(stats, "hits");
   const uint64_t lookups = hits + count_in(stats, "misses");
@@ -213,7 +215,12 @@ ExitCode run_on_path(Session& session, const AdminCommand& command, const std::s
 }  // namespace
 
 ExitCode run_cache_stats(Session& session) {
-  return run_admin_command(session, cache_command("stats", /*works_offline=*/false, print_cache_stats), Json::object());
+  AdminCommand command = cache_command("stats", /*works_offline=*/false, print_cache_stats);
+  command.call = [](const AdminTarget& target, const Json& arguments, Deadline deadline) {
+    refresh_health(target, deadline);
+    return target.call("cache/stats", arguments, deadline);
+  };
+  return run_admin_command(session, command, Json::object());
 }
 
 ExitCode run_cache_switch(Session& session, bool on) {

@@ -43,6 +43,18 @@ std::string caching_text(const CacheReport& cache, const MountStatus& mount) {
   return fmt::format("cached, coordination mode {}", mode_name(found->coordination->mode));
 }
 
+// Returns the time of the fastest of a few probes, so that one pause of this machine does not count. 0 after a failure.
+int64_t measure_round_trip_ns(const MountStatus& mount) {
+  constexpr int kMaxProbes = 4;
+  int64_t fastest_ns = INT64_MAX;
+  for (int probe = 0; probe < kMaxProbes && fastest_ns >= kSlowRoundTripNs; ++probe) {
+    const int64_t start_ns = Clock::system().monotonic_ns();
+    if (!backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs))) return 0;
+    fastest_ns = std::min(fastest_ns, Clock::system().monotonic_ns() - start_ns);
+  }
+  return fastest_ns;
+}
+
 Finding check_mount(Instance& instance, const CacheReport& cache, const MountStatus& mount) {
   const std::string subject = "mount " + mount.path;
   const auto path = Path::parse(mount.path);
@@ -57,6 +69,10 @@ Finding check_mount(Instance& instance, const CacheReport& cache, const MountSta
   if (mount.storage.probe_checks_writes) {
     const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
     if (!probed) return finding_of(mount_health(mount, cache, probed.error(), {}));
+  }
+  if (elapsed_ns >= kSlowRoundTripNs) {
+    const ComponentHealth health = mount_health(mount, cache, {}, {.round_trip_ns = measure_round_trip_ns(mount)});
+    if (health.is_slow()) return finding_of(health);
   }
   return {subject, fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ",
                                mount.detail, format_duration(elapsed_ns),
@@ -402,6 +418,7 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
 }
 
 Finding finding_of(const ComponentHealth& component) {
+  if (component.is_slow()) return Finding::warning(component.subject(), component.cause(), component.hint);
   if (component.state == HealthState::ok && !component.hint.empty()) {
     return Finding::warning(component.subject(), "some cached reads wait for the backend", component.hint);
   }

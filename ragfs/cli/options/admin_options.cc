@@ -169,9 +169,9 @@ void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& a
 
 void add_admin_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
   const auto values = std::make_shared<AdminArguments>();
-  auto* stats = add(app, "stats", "show the request rate, hit ratio, latency and tier usage of running processes",
+  auto* stats = add(app, "stats", "show what the cache saves, and why requests are slow, for each running process",
                     "examples:\n  ragfs --root . stats\n  ragfs --root . stats --watch\n"
-                    "Without --watch, the values cover the time since the process started. Latencies are upper bounds.",
+                    "Without --watch, the values cover the time since the process started. Quantiles are upper bounds.",
                     [&session, values] { return run_stats(session, values->stats); });
   stats->add_flag("-w,--watch", values->stats.watch, "print a row for each interval, until Ctrl-C or --timeout");
   stats->add_option("--interval", values->stats.interval_s, "time between the rows (default: 1)")

@@ -211,6 +211,7 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
 LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                                      LockOutcome outcome, uint64_t seen) {
   const LockWait waiting;
+  const LockWaitStats::Timer timer(wait_stats_);
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter keeps processes from colliding again
   std::optional<std::string> polled;
   for (;; outcome = attempt(requests, owner)) {

@@ -46,6 +46,7 @@
 #include "ragfs/locks/manager/lock_request.h"
 #include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/locks/manager/lock_timeout.h"
+#include "ragfs/locks/manager/lock_wait_stats.h"
 #include "ragfs/locks/manager/owner_lock_table.h"
 
 namespace ragfs {
@@ -165,6 +166,8 @@ class LockManager {
   // Called at shutdown, for example by the Python client's close().
   void stop_renewal();
   LockReport report();
+  // Callers that retry try_acquire() time their own waits.
+  LockWaitStats& wait_stats() { return wait_stats_; }
   // Whether a LockStore shares the locks with other processes. If so, a waiter must poll to notice their releases.
   bool has_store() const { return store_ != nullptr; }
 
@@ -282,6 +285,7 @@ class LockManager {
   LockStore* const store_;
   const LockSetObserver on_lock_set_;
   std::atomic<uint64_t> next_operation_{1};
+  LockWaitStats wait_stats_;
   Mutex mutex_;
   CondVar changed_;
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;

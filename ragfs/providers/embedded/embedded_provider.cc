@@ -179,6 +179,10 @@ std::vector<ProviderDisk> EmbeddedProvider::disks() const {
   return second_ == nullptr ? std::vector<ProviderDisk>() : second_->disks().describe();
 }
 
+void EmbeddedProvider::test_disks(Deadline deadline) {
+  if (second_ != nullptr) second_->disks().probe(deadline);
+}
+
 void EmbeddedProvider::offload(std::span<const CacheKey> keys, Deadline deadline) {
   if (second_ == nullptr || closed_.load(std::memory_order_relaxed)) return;
   for (const CacheKey& key : keys) second_->offload_key(key.text(), key.hash(), deadline);
@@ -218,6 +222,7 @@ std::vector<ProviderMetric> EmbeddedProvider::metrics() const {
   const auto metric = [](const char* name, uint64_t value) { return ProviderMetric{name, static_cast<double>(value)}; };
   std::vector<ProviderMetric> all = {metric("dram_capacity_bytes", stats.capacity_bytes),
                                      metric("dram_bytes", stats.resident_bytes),
+                                     metric("dram_cached_bytes", stats.cached_bytes),
                                      metric("dram_detached_bytes", stats.detached_bytes),
                                      metric("dram_objects", stats.objects),
                                      metric("dram_hits_total", stats.hits),

@@ -47,6 +47,7 @@ class EmbeddedProvider final : public CacheProvider {
   // Removes the keys from memory and from the disks.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
   std::vector<ProviderDisk> disks() const override;
+  void test_disks(Deadline deadline) override;
   void offload(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
   Result<void> attach_disk(std::string_view directory, Deadline deadline) override;

@@ -19,6 +19,7 @@ constexpr int64_t kDefaultHotKeys = 20;
 constexpr int64_t kMaxGraceMs = 3'600'000;
 constexpr int64_t kDrainWaitMs = 2'000;  // per call, so that a long grace period does not occupy a thread
 constexpr int64_t kHealthWaitMs = 5'000;
+constexpr int64_t kDiskTestWaitMs = 7'000;  // longer than a disk may hang before it is suspended
 constexpr int64_t kLookupTimeoutMs = 2'000;
 constexpr int64_t kFlushTimeoutMs = 10'000;  // unless the caller has a deadline
 
@@ -64,15 +65,16 @@ Result<Json> reply_if_done(const Result<void>& done, std::string_view message) {
 }
 
 Result<Json> admin_health(const AdminCall& call) {
+  if (call.instance.is_caching()) {
+    call.cache().provider().test_disks(Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kDiskTestWaitMs)));
+  }
   const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kHealthWaitMs));
   HealthReport report = call.instance.health().check_now(until);
   if (call.fuse.health) report.components.push_back(call.fuse.health());
   return Json{{"components", components_json(report)}};
 }
 
-Result<Json> admin_stats(const AdminCall& call) {
-  return cache_stats_json(with_host_details(call.instance.cache_report(), call.details));
-}
+Result<Json> admin_stats(const AdminCall& call) { return cache_stats_json(call.instance, call.details); }
 
 Result<Json> admin_on(const AdminCall& call) {
   call.cache().set_on(true);
@@ -283,7 +285,7 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
                          HostDetails details) const {
   if (operation == "status") {
     const int64_t uptime_ms = (Clock::system().monotonic_ns() - started_ns_) / kNsPerMs;
-    Json status = status_json(instance_, uptime_ms, request_latency_, details);
+    Json status = status_json(instance_, uptime_ms, request_latency_, fuse_, details);
     if (fuse_.metrics) status["fuse"] = fuse_.metrics();
     return status;
   }

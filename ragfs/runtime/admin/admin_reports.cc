@@ -1,9 +1,12 @@
 #include "ragfs/runtime/admin/admin_reports.h"
 
+#include <algorithm>
+#include <cmath>
 #include <map>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/build_config.h"
+#include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs {
@@ -33,6 +36,7 @@ Json coordination_json(const CacheReport& report) {
       json[mount.path]["floor_rises"][std::string(kFloorCauseNames[cause])] = status.floor_rises[cause];
     }
     if (!mount.scan_warning.empty()) json[mount.path]["scan_warning"] = mount.scan_warning;
+    if (mount.upgrade_period_left_ms > 0) json[mount.path]["upgrade_period_left_ms"] = mount.upgrade_period_left_ms;
   }
   return json;
 }
@@ -75,6 +79,61 @@ Json backend_json(const Instance& instance, const CacheReport& report) {
   return {{"requests", requests}, {"latency", histogram_json(latency)}};
 }
 
+LatencySnapshot latency_of(const BackendMetric& histogram) {
+  LatencySnapshot latency{.sum_ns = static_cast<uint64_t>(histogram.value * 1e9)};
+  for (const auto& [bound_s, cumulative] : histogram.buckets) {
+    const uint64_t bound_ns = std::isinf(bound_s) ? UINT64_MAX : static_cast<uint64_t>(std::llround(bound_s * 1e9));
+    latency.buckets[latency_bucket_of(bound_ns - 1)] += cumulative - latency.count;
+    latency.count = cumulative;
+  }
+  return latency;
+}
+
+// Returns the HTTP requests of each mount in S3. They come from its metrics, so that both always agree.
+Json s3_json(const Instance& instance) {
+  Json mounts = Json::object();
+  for (const MountedBackend& mount : instance.backends()) {
+    Json kinds = Json::object();
+    std::map<std::string, uint64_t> totals;
+    for (const BackendMetric& metric : mount.backend->metrics()) {
+      if (!metric.name.starts_with("ragfs_s3_")) continue;
+      const auto value = static_cast<uint64_t>(metric.value);
+      totals[metric.name] += value;
+      if (metric.name == "ragfs_s3_requests_total") {
+        kinds[metric.labels.at(0).second] = {{"requests", value}, {"latency", histogram_json({})}};
+      } else if (metric.name == "ragfs_s3_request_duration_seconds") {  // follows the count of its kind
+        kinds[metric.labels.at(0).second]["latency"] = histogram_json(latency_of(metric));
+      }
+    }
+    if (kinds.empty()) continue;
+    mounts[mount.path] = {{"kinds", std::move(kinds)},
+                          {"errors", totals["ragfs_s3_errors_total"]},
+                          {"sent_bytes", totals["ragfs_s3_sent_bytes_total"]},
+                          {"received_bytes", totals["ragfs_s3_received_bytes_total"]}};
+  }
+  return mounts;
+}
+
+Json lock_waits_json(const PathLocks& locks) {
+  const LockWaitTotals totals = locks.waits();
+  return {
+      {"waits", totals.waits}, {"wait_ns", totals.wait_ns}, {"waiting", totals.waiting}, {"refused", locks.refusals()}};
+}
+
+Json problems_json(const HealthReport& health) {
+  Json problems = Json::array();
+  for (const ComponentHealth& component : health.components) {
+    if (!component.is_problem() && !component.is_slow()) continue;
+    problems.push_back({{"subject", component.subject()}, {"reason", component.cause()}, {"hint", component.hint}});
+  }
+  return problems;
+}
+
+// Returns `total` without the value of `counter`. The counters are not read at one moment, so either may be larger.
+uint64_t without_counter(uint64_t total, const CacheReport& report, CacheCounter counter) {
+  return total - std::min(total, report.count(counter));
+}
+
 Json tiers_json(const CacheReport& report, HostDetails details) {
   Json tiers = Json::array();
   const auto add = [&](std::string_view kind, std::string_view name, std::string_view state, uint64_t objects,
@@ -93,6 +152,7 @@ Json tiers_json(const CacheReport& report, HostDetails details) {
   const auto add_memory = [&](std::string_view kind, const std::string& prefix) {
     if (const uint64_t capacity_bytes = metrics[prefix + "capacity_bytes"]; capacity_bytes > 0) {
       add(kind, kind, "serving", metrics[prefix + "objects"], metrics[prefix + "bytes"], capacity_bytes);
+      tiers.back()["cached_bytes"] = metrics[prefix + "cached_bytes"];
     }
   };
   add_memory("near", "near_");
@@ -121,13 +181,26 @@ CacheReport with_host_details(CacheReport report, HostDetails details) {
   return report;
 }
 
-Json cache_stats_json(const CacheReport& report) {
+HealthReport with_host_details(HealthReport report, HostDetails details) {
+  if (details == HostDetails::shown) return report;
+  size_t position = 0;
+  for (ComponentHealth& component : report.components) {
+    component.detail.clear();
+    if (component.kind == ComponentKind::disk) component.name = std::to_string(position++);
+  }
+  return report;
+}
+
+Json cache_stats_json(const Instance& instance, HostDetails details) {
+  const CacheReport report = with_host_details(instance.cache_report(), details);
+  const HealthReport health = with_host_details(instance.health().report(), details);
   const uint64_t lookups = report.hits + report.misses;
   Json json = {{"configured", report.configured},
                {"on", report.on},
                {"provider", report.provider},
                {"state", report.state},
-               {"availability", report.availability},
+               {"availability", health.availability_of(report)},
+               {"problems", problems_json(health)},
                {"coordination", coordination_json(report)},
                {"hits", report.hits},
                {"misses", report.misses},
@@ -152,8 +225,10 @@ Json cache_stats_json(const CacheReport& report) {
 }
 
 Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHistogram* request_latency,
-                 HostDetails details) {
+                 const FuseReports& fuse, HostDetails details) {
   const CacheReport report = with_host_details(instance.cache_report(), details);
+  HealthReport health = with_host_details(instance.health().report(), details);
+  if (fuse.health) health.components.push_back(fuse.health());
   return {{"version", RAGFS_VERSION},
           {"uptime_ms", uptime_ms},
           {"requests", requests_json(instance, request_latency)},
@@ -161,13 +236,21 @@ Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHisto
            {{"configured", report.configured},
             {"on", report.on},
             {"provider", report.provider},
-            {"availability", report.availability},
+            {"availability", health.availability_of(report)},
             {"coordination", coordination_json(report)},
             {"hits", report.hits},
             {"misses", report.misses},
+            // The first hit on a prefetched entry saves nothing, because the prefetch has read the storage instead.
+            {"saved_reads", without_counter(report.hits, report, CacheCounter::prefetch_hit)},
+            {"saved_bytes",
+             without_counter(report.count(CacheCounter::bytes_from_cache), report, CacheCounter::prefetch_hit_bytes)},
             {"provider_hits", report.provider_hits},
             {"provider_misses", report.provider_misses}}},
           {"backend", backend_json(instance, report)},
+          {"s3", s3_json(instance)},
+          {"locks", lock_waits_json(instance.locks())},
+          {"components", components_json(health)},
+          {"problems", problems_json(health)},
           {"tiers", tiers_json(report, details)}};
 }
 

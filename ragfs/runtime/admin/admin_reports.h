@@ -15,10 +15,13 @@ namespace ragfs {
 //   series of a metric stay distinct.
 CacheReport with_host_details(CacheReport report, HostDetails details);
 
-Json cache_stats_json(const CacheReport& report);
+// The same for a health report: clears the details, and names each disk by its position.
+HealthReport with_host_details(HealthReport report, HostDetails details);
+
+Json cache_stats_json(const Instance& instance, HostDetails details);
 
 // Returns totals since the start, from which clients compute rates. `request_latency` may be nullptr; see Admin.
 Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHistogram* request_latency,
-                 HostDetails details);
+                 const FuseReports& fuse, HostDetails details);
 
 }  // namespace ragfs

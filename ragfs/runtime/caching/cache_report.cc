@@ -32,6 +32,8 @@ void report_mounts(ProcessCache& process, const CacheSnapshot& snapshot, CacheRe
       own.scan_warning = cache.scan_warning();
       own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !snapshot.is_shared &&
                         !cache.coordinator().is_in_upgrade_period();
+      const Deadline upgrade_end = cache.coordinator().upgrade_period_end();
+      if (!upgrade_end.is_never()) own.upgrade_period_left_ms = upgrade_end.remaining_ns() / kNsPerMs;
     }
     report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});
     report.latencies.push_back({"backend_list", own.path, cache.backend_listings()});
@@ -112,7 +114,7 @@ CacheReport make_cache_report(ProcessCache& process, const CacheSnapshot& snapsh
   report_mounts(process, snapshot, report);
   const auto sum = [&](std::initializer_list<CacheCounter> counters) {
     uint64_t total = 0;
-    for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
+    for (const CacheCounter counter : counters) total += report.count(counter);
     return total;
   };
   report.hits =

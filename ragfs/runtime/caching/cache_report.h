@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "ragfs/base/latency_histogram.h"
+#include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/cache/tiers/circuit_breaker.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/provider.h"
@@ -38,6 +39,7 @@ struct CacheMountReport {
   bool is_exclusive = false;                       // see AgePolicy::is_exclusive()
   bool is_non_local = false;                       // see LocalRoot::is_local()
   std::string scan_warning;                        // see Scanner::warning()
+  int64_t upgrade_period_left_ms = 0;              // 0 outside such a period
 };
 
 // A latency histogram, for /metrics and `ragfs cache stats`.
@@ -72,6 +74,8 @@ struct CacheReport {
   uint64_t hits = 0;
   uint64_t misses = 0;
   std::string availability;
+
+  uint64_t count(CacheCounter counter) const { return configured ? counters[static_cast<size_t>(counter)].second : 0; }
 };
 
 // What a CacheManager contributes to its report.

@@ -62,6 +62,16 @@ OutageStatus outage_of(const std::weak_ptr<Backend>& mounted) {
   return backend->services().outage_status();
 }
 
+// Comes from the clients' own requests, so that it needs no probe. Returns 0 if the backend does not know it.
+int64_t round_trip_ns_of(const std::weak_ptr<Backend>& mounted) {
+  const std::shared_ptr<Backend> backend = mounted.lock();
+  if (backend == nullptr) return 0;
+  for (const BackendMetric& metric : backend->metrics()) {
+    if (metric.name == "ragfs_s3_round_trip_seconds") return static_cast<int64_t>(metric.value * 1e9);
+  }
+  return 0;
+}
+
 // A probe writes nothing, so only the clients' calls reveal storage that is full or rejects writes. Returns an error if
 // they do, and the last of them failed after the monotonic time `since_ns`.
 std::optional<Error> write_failure(const Instance& instance, const std::string& path, int64_t since_ns) {
@@ -96,6 +106,7 @@ class HealthMonitor::StateLog {
     const auto provider = std::ranges::find(report.components, ComponentKind::provider, &ComponentHealth::kind);
     if (cache.configured && provider != report.components.end()) write_brief_changes(*provider, cache);
     write_long_outage(report);
+    for (const ComponentHealth& component : report.components) write_slowness(component);
   }
 
  private:
@@ -146,6 +157,19 @@ class HealthMonitor::StateLog {
     if (was_denied && !is_storage_denied_) write_advice("the storage has denied access for a while");
   }
 
+  // The end has a lower threshold than the beginning, so that storage near the threshold does not fill the log.
+  void write_slowness(const ComponentHealth& mount) {
+    if (mount.round_trip_ns == 0) return;
+    if (mount.round_trip_ns >= kSlowRoundTripNs && slow_mounts_.insert(mount.name).second) {
+      instance_.log()->write(LogLevel::warn,
+                             fmt::format(R"(action=slow_storage mount={} reason="{}" hint="{}")", mount.name,
+                                         describe_slowness(mount.round_trip_ns), kSlowStorageHint));
+    } else if (mount.round_trip_ns < kSlowRoundTripNs / 2 && slow_mounts_.erase(mount.name) > 0) {
+      instance_.log()->write(LogLevel::warn, fmt::format("action=slow_storage_ended mount={} round_trip_ms={}",
+                                                         mount.name, mount.round_trip_ns / kNsPerMs));
+    }
+  }
+
   // A recovery is a warning too, so that it appears in every log that shows the degraded state.
   void write_change(const ComponentHealth& component) {
     std::string line = fmt::format("action=state_change kind={} name={} state={}", name_of(component.kind),
@@ -163,6 +187,7 @@ class HealthMonitor::StateLog {
   bool is_storage_denied_ = false;
   bool is_in_long_outage_ = false;
   uint64_t breaker_openings_ = 0;
+  std::set<std::string> slow_mounts_;  // paths
 };
 
 // A component that is probed.
@@ -284,6 +309,9 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
     }
   }
 
+  std::map<std::string, int64_t> round_trips_ns;  // by mount path
+  for (const MountStatus& mount : mounts) round_trips_ns[mount.path] = round_trip_ns_of(mount.backend);
+
   HealthReport report;
   const ForkSafeLock lock(mutex_);
   const CacheConfig& config = instance_.config().cache;
@@ -292,7 +320,9 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   // In strict mode, reads do not fall back to the backend, so a failed provider also affects the mounts.
   const bool is_blocked = provider.state == HealthState::down && config.failure_mode == "strict" && cache.on;
   for (const MountStatus& mount : mounts) {
-    const MountTroubles troubles{.is_blocked = is_blocked, .may_have_second_writer = contested.contains(mount.path)};
+    const MountTroubles troubles{.is_blocked = is_blocked,
+                                 .may_have_second_writer = contested.contains(mount.path),
+                                 .round_trip_ns = round_trips_ns[mount.path]};
     report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id, cache), troubles));
   }
   report.components.insert(report.components.end(), backups.begin(), backups.end());
@@ -396,6 +426,7 @@ std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& r
     // CacheManager logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
     // reason, so that it is logged here only between an outage and its recovery.
     std::string reason = component.degradation == Degradation::revalidating ? known.reason : component.reason;
+    if (component.is_slow()) reason.clear();  // it has its own log line
     const bool has_changed = known.state != component.state || known.reason != reason;
     if (has_changed && !(known.reason.empty() && reason.empty())) changes.push_back(component);
     known = {component.state, std::move(reason), component.since_ms};

@@ -50,6 +50,14 @@ bool HealthReport::can_serve() const {
   });
 }
 
+std::string HealthReport::availability_of(const CacheReport& cache) const {
+  const bool is_down = std::ranges::any_of(components, [&](const ComponentHealth& component) {
+    return component.kind == ComponentKind::provider && component.name == cache.provider &&
+           component.state == HealthState::down;
+  });
+  return is_down && cache.availability == "active" ? "down" : cache.availability;
+}
+
 Json components_json(const HealthReport& report) {
   Json list = Json::array();
   for (const ComponentHealth& component : report.components) {

@@ -31,11 +31,16 @@ std::string open_breaker_detail(const CacheReport& cache) {
 
 }  // namespace
 
+std::string describe_slowness(int64_t round_trip_ns) {
+  return fmt::format("the storage is slow; a small request takes {} ms", round_trip_ns / kNsPerMs);
+}
+
 ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
                              MountTroubles troubles) {
   using enum HealthState;
   ComponentHealth health{.kind = ComponentKind::mount, .name = mount.path, .type = mount.type};
   const auto as = state_setter(health);
+  health.round_trip_ns = troubles.round_trip_ns;
   const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
   const bool is_cached = cached != cache.mounts.end() && cached->coordination;
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
@@ -69,6 +74,9 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
     health.degradation = Degradation::revalidating;
     return as(degraded, "every cache hit is revalidated", cached->coordination->reason,
               "reads are correct but slower; the log gives the cause, and full caching resumes when it is removed");
+  }
+  if (troubles.round_trip_ns >= kSlowRoundTripNs) {
+    return as(ok, describe_slowness(troubles.round_trip_ns), "", std::string(kSlowStorageHint));
   }
   return health;
 }

@@ -18,11 +18,17 @@
 
 namespace ragfs {
 
+inline constexpr std::string_view kSlowStorageHint =
+    "each write and each cache miss waits for several requests; check the storage's load and the network, or run "
+    "closer to the storage";
+std::string describe_slowness(int64_t round_trip_ns);
+
 // In these functions, `failure` is the error of the component's latest probe.
 
 struct MountTroubles {
   bool is_blocked = false;              // the provider is down in strict mode, so the reads of a cached mount fail
   bool may_have_second_writer = false;  // although the path locks allow only one
+  int64_t round_trip_ns = 0;            // see ComponentHealth
 };
 ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
                              MountTroubles troubles);

@@ -56,13 +56,7 @@ CacheReport redact(const Caller& caller, CacheReport report) {
 }
 
 HealthReport redact(const Caller& caller, HealthReport report) {
-  if (caller.sees_host_details()) return report;
-  size_t position = 0;
-  for (ComponentHealth& component : report.components) {
-    component.detail.clear();
-    if (component.kind == ComponentKind::disk) component.name = std::to_string(position++);
-  }
-  return report;
+  return with_host_details(std::move(report), caller.sees_host_details() ? HostDetails::shown : HostDetails::hidden);
 }
 
 }  // namespace ragfs::server

@@ -96,7 +96,7 @@ TEST_F(Metrics, CountersAndLatenciesAreLabeledByMount) {
   EXPECT_GT(value("ragfs_cache_invalidation_total{provider=\"embedded\"}"), 0);
   EXPECT_EQ(value("ragfs_cache_backend_read_latency_seconds_count{provider=\"embedded\",mount=\"/local\"}"), 1);
   EXPECT_EQ(value("ragfs_operations_total{mount=\"/local\",operation=\"read\"}"), 4);
-  EXPECT_EQ(value("ragfs_operation_errors_total{mount=\"/other\",operation=\"read\"}"), 1);
+  EXPECT_EQ(value("ragfs_operation_errors_total{mount=\"/other\",operation=\"read\"}"), 0);
   EXPECT_EQ(value("ragfs_operation_duration_seconds_count{mount=\"/local\",operation=\"write\"}"), 1);
   // The counts of a mount survive its removal.
   ASSERT_TRUE(instance_->unmount(*Path::parse("/local")));

@@ -83,9 +83,13 @@ bool DiskProber::record_failed_write(int result) {
 
 void DiskProber::probe_if_due() {
   const int64_t now_ns = config_.clock->monotonic_ns();
-  if (consecutive_bad_reads_.load() < kBadReadsBeforeProbe || now_ns < next_probe_ns_ || !status_.usable()) return;
-  next_probe_ns_ = now_ns + kProbeIntervalNs;
-  consecutive_bad_reads_.store(0);
+  const bool follows_errors = consecutive_bad_reads_.load() >= kBadReadsBeforeProbe && now_ns >= next_probe_ns_;
+  if ((!follows_errors && !has_request()) || !status_.usable()) return;
+  if (follows_errors) {
+    next_probe_ns_ = now_ns + kProbeIntervalNs;
+    consecutive_bad_reads_.store(0);
+  }
+  const uint64_t requests = requests_;
   const int result = probe();
   // Fence the disk if the probe read wrong data, or failed with an errno such as EIO. Other errors need no action here,
   // because DiskIo has already reported them to DiskFence, which either ignores them or fences at once.
@@ -93,11 +97,12 @@ void DiskProber::probe_if_due() {
     fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
   } else if (errno_class(-result) == ErrnoClass::check) {
     fence_.fence("probe: cannot write a file", DiskOp::write, -result);
-  } else if (result == 0) {
+  } else if (result == 0 && follows_errors) {
     store_log(log_, fmt::format("action=disk_probe_passed dir={} - the disk passed a write and read-back test after "
                                 "I/O errors; it stays in use",
                                 config_.directory));
   }
+  served_requests_ = requests;
 }
 
 }  // namespace ragfs

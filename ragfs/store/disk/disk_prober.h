@@ -11,6 +11,9 @@
 // disk record. Bad reads only request a probe; they do not fence the disk themselves. The Reclaimer's background thread
 // runs the requested probes.
 //
+// A disk has no reads or writes while everything fits in memory. DiskShard therefore also requests a probe once a
+// minute, and so does `ragfs doctor`.
+//
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once
 
@@ -42,8 +45,13 @@ class DiskProber {
   [[nodiscard]] bool record_bad_read();
   [[nodiscard]] bool record_failed_write(int result);  // `result` is the negated errno
 
-  // Tests the disk by writing a file and reading it back, if such a test has been requested, but at most once in 10 s.
-  // Fences the disk if the test fails.
+  // Requests a test although no I/O has failed. The caller must wake that thread too.
+  void request_probe() { ++requests_; }
+  // True until a test that began after the last request_probe() has ended.
+  bool has_request() const { return served_requests_ != requests_; }
+
+  // Tests the disk by writing a file and reading it back, if such a test has been requested. I/O errors cause at most
+  // one test in 10 s. Fences the disk if the test fails.
   void probe_if_due();
   // Tests the disk now by writing a file and reading it back, and leaves it to the caller to act on the result. See
   // probe_disk() for the result.
@@ -58,6 +66,8 @@ class DiskProber {
   const BucketSet& buckets_;
 
   std::atomic<uint32_t> consecutive_bad_reads_{0};
+  std::atomic<uint64_t> requests_{0};
+  std::atomic<uint64_t> served_requests_{0};
   int64_t next_probe_ns_ = 0;
 };
 

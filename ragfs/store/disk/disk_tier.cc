@@ -123,6 +123,11 @@ Result<void> DiskTier::create_drain_file() {
   return fail(ErrorCode::io, fmt::format("{} cannot be created ({})", DiskTierConfig::kDrainName, errno_name(-result)));
 }
 
+void DiskTier::request_probe() {
+  prober_.request_probe();
+  reclaimer_->wake();
+}
+
 bool DiskTier::check_for_hangs() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   const int64_t timeout_ns = config_.hang_timeout_ms * 1'000'000;

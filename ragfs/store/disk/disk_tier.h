@@ -7,7 +7,7 @@
 //   DiskRecovery   rebuilds the index at startup             DiskProber    detects silent disk failures
 //
 // If the disk fails or hangs, reads are misses and writes return an error. SecondTier decides what to write and when.
-// docs/internals/cache.md, section 8, defines the terms record, generation, tombstone and fence.
+// docs/internals/cache.md#the-embedded-store defines the terms record, generation, tombstone and fence.
 // docs/guides/disk-cache.md describes the operation of the tier, and docs/internals/formats.md describes its files.
 //
 // Thread-safety: all methods, including close(), may be called from any thread.
@@ -78,6 +78,10 @@ class DiskTier {
   // Suspends the tier while a system call hangs, and resumes it afterwards. A suspended tier starts no new I/O.
   // Returns true if it is suspended. SecondTier's control thread calls this periodically.
   bool check_for_hangs();
+  // Requests a write and read-back test in the background, which fences a failed disk (disk_prober.h).
+  void request_probe();
+  // Waits until the requested tests have ended, or until the disk is no longer usable.
+  void wait_for_probe(Deadline deadline) { reclaimer_->wait_for_probe(deadline); }
   // After a fence, frees the index and closes the tier's descriptors, so that the disk can be unmounted. Returns false
   // while a running read or purge may still hold a descriptor; call it again then. The tier's own threads also hold
   // descriptors, so the result true proves that all are closed only after DiskTier::close() has returned.

@@ -83,6 +83,13 @@ bool Reclaimer::wait_for_space(uint64_t bytes) {
 
 // --- the background thread ---
 
+void Reclaimer::wait_for_probe(Deadline deadline) {
+  const MutexLock lock(mutex_);
+  while (prober_.has_request() && status_.usable()) {
+    if (!changed_.wait_until(mutex_, deadline)) return;
+  }
+}
+
 void Reclaimer::on_recovered() {
   if (buckets_.count() > 0 && !status_.closing_or_fenced() && !has_space(0)) wake();
 }

@@ -63,6 +63,8 @@ class Reclaimer {
 
   // Waits up to 2 s for eviction to make room for `bytes` more bytes. Returns false if there is still no room.
   bool wait_for_space(uint64_t bytes);
+  // See DiskTier::wait_for_probe().
+  void wait_for_probe(Deadline deadline);
   // Call this after a write has failed with EDQUOT. The file system's free space does not reflect quotas, so it would
   // never trigger an eviction. This function therefore lowers the capacity to the current usage, for one minute.
   void on_quota_exceeded();

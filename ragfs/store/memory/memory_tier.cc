@@ -289,6 +289,7 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
 
 void MemoryTier::count_bytes(std::string_view key, int64_t bytes) noexcept {
   shares_.add(key, bytes);
+  cached_bytes_.fetch_add(bytes, std::memory_order_relaxed);
   if (pool_of(key, static_cast<size_t>(std::abs(bytes))) == EvictionPool::blocks) block_bytes_ += bytes;
 }
 
@@ -567,6 +568,7 @@ MemoryTierStats MemoryTier::stats() const {
   stats.objects = static_cast<uint64_t>(std::max<int64_t>(objects_.load(std::memory_order_relaxed), 0));
   stats.capacity_bytes = capacity_bytes();
   stats.resident_bytes = heap_->resident_bytes();
+  stats.cached_bytes = static_cast<uint64_t>(std::max<int64_t>(cached_bytes_.load(std::memory_order_relaxed), 0));
   stats.index_bytes = static_cast<uint64_t>(index_bytes_.load(std::memory_order_relaxed));
   stats.detached_bytes = heap_->detached_bytes();
   return stats;

@@ -66,6 +66,7 @@ struct MemoryTierStats {
   uint64_t objects = 0;
   uint64_t capacity_bytes = 0;
   uint64_t resident_bytes = 0;  // all memory; exceeds the capacity only by index growth
+  uint64_t cached_bytes = 0;    // the part of resident_bytes in the objects, with their keys and headers
   uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables (s3_fifo.h)
   uint64_t detached_bytes = 0;  // the part in removed or replaced objects that readers still hold
 };
@@ -202,6 +203,7 @@ class MemoryTier {
   StripedCounters<kCounterCount> counters_;
   OwnerShare shares_;
   alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
+  std::atomic<int64_t> cached_bytes_{0};         // likewise
   std::atomic<int64_t> block_bytes_{0};          // of EvictionPool::blocks
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};

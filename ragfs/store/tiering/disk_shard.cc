@@ -17,6 +17,7 @@ namespace {
 constexpr int64_t kTakeTimeoutMs = 500;
 constexpr int64_t kMaxExpiryPeriodMs = 5'000;
 constexpr int64_t kMinOpenTimeoutMs = 5'000;
+constexpr int64_t kProbePeriodNs = 60 * kNsPerSec;
 
 struct OpenState {
   Mutex mutex;
@@ -36,7 +37,10 @@ std::string_view offload_counter_name(OffloadCounter counter) {
 }
 
 DiskShard::DiskShard(Config config, std::shared_ptr<Shared> shared)
-    : config_(std::move(config)), shared_(std::move(shared)), queue_(config_.queue_bytes, config_.queue_records) {}
+    : config_(std::move(config)),
+      shared_(std::move(shared)),
+      queue_(config_.queue_bytes, config_.queue_records),
+      next_probe_ns_(config_.disk.clock->monotonic_ns() + kProbePeriodNs) {}
 
 DiskShard::~DiskShard() {
   if (writer_.joinable()) writer_.detach();  // the writer dropped the last reference and is running this destructor
@@ -388,10 +392,18 @@ void DiskShard::expire_tasks() {
                                       directory(), expired, config_.flush_ms + config_.task_timeout_ms));
 }
 
+void DiskShard::probe_periodically() {
+  const int64_t now_ns = config_.disk.clock->monotonic_ns();
+  if (now_ns < next_probe_ns_ || !usable()) return;
+  next_probe_ns_ = now_ns + kProbePeriodNs;
+  disk_->request_probe();
+}
+
 void DiskShard::tick() {
   if (disk_ == nullptr || released_.is_set()) return;
   const bool suspended = disk_->check_for_hangs();
   expire_tasks();
+  probe_periodically();
   if (suspended && is_draining()) fence_as_drained();  // the writer may be blocked, and no read is served anyway
   if (!disk_->fence().fenced()) return;
   if (!queue_released_ && fence_rule(FenceRule::kReleaseQueue)) {

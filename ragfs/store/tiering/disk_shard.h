@@ -154,6 +154,7 @@ class DiskShard {
   void write(const std::vector<DiskRecord>& batch);
   void back_off();  // pauses the writer after a failed write
   void expire_tasks();
+  void probe_periodically();
   void add(OffloadCounter counter, uint64_t by = 1) { counters_[static_cast<size_t>(counter)].fetch_add(by); }
 
   const Config config_;
@@ -165,6 +166,7 @@ class DiskShard {
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
   bool queue_released_ = false;                         // used only by the control thread
   int64_t next_expiry_ns_ = 0;                          // used only by the control thread
+  int64_t next_probe_ns_;                               // used only by the control thread
   Backoff backoff_{/*first_ms=*/50, /*max_ms=*/5'000};  // used only by the writer
   Mutex mutex_;
   CondVar changed_;

@@ -60,6 +60,13 @@ std::vector<ProviderDisk> ShardSet::describe() const {
   return disks;
 }
 
+void ShardSet::probe(Deadline deadline) const {
+  std::vector<std::shared_ptr<DiskShard>> shards = all();
+  std::erase_if(shards, [](const auto& shard) { return !shard->usable(); });
+  for (const auto& shard : shards) shard->disk()->request_probe();
+  for (const auto& shard : shards) shard->disk()->wait_for_probe(deadline);
+}
+
 Result<ShardSet::Slot*> ShardSet::find(std::string_view directory) const {
   for (const auto& slot : slots_) {
     if (slot->config.disk.directory == directory) return slot.get();

@@ -31,6 +31,8 @@ class ShardSet {
 
   // These three implement CacheProvider::disks(), drain_disk() and attach_disk().
   std::vector<ProviderDisk> describe() const;
+  // Tests all usable disks in parallel, and waits for the results; see CacheProvider::test_disks().
+  void probe(Deadline deadline) const;
   Result<void> drain(std::string_view directory, int64_t grace_ms, Deadline deadline);
   Result<void> attach(std::string_view directory, Deadline deadline);
 

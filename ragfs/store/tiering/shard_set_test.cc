@@ -239,6 +239,25 @@ TEST_F(DiskReplacement, AttachKeepsTheCountersAndLeavesAServingDiskAlone) {
   EXPECT_EQ(tier_->disks().attach("/other", Deadline::never()).error().code, ErrorCode::not_found);
 }
 
+TEST_F(DiskReplacement, IdleDiskIsProbedOnceAMinuteAndOnRequest) {
+  SecondTierConfig options = config();
+  options.clock = &clock_;
+  options.disks[0].hang_timeout_ms = 600'000;  // a call that spans a jump of the clock must not count as hung
+  start(options);
+  tier_->disks().probe(Deadline::never());
+  EXPECT_EQ(state(), State::serving);
+  EXPECT_FALSE(logged("action=disk_probe_passed"));
+  files_.add(Fault("pwrite", EIO).on("PROBE").times(-1));
+  clock_.advance_ms(60'000);
+  ASSERT_TRUE(wait_until([&] { return state() == State::fenced; }));
+
+  files_.clear();
+  ASSERT_TRUE(attach());
+  files_.add(Fault("pwrite", EIO).on("PROBE").times(-1));
+  tier_->disks().probe(Deadline::never());
+  EXPECT_EQ(state(), State::fenced);
+}
+
 TEST_F(DiskReplacement, DiskCanBeAttachedWhileACallOnTheOldOneHangs) {
   SecondTierConfig options = config();
   options.clock = &clock_;

@@ -310,9 +310,15 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   RAGFS_DCHECK(in_flight_ > 0);
   --in_flight_;
   S3Stats& stats = endpoint_->stats;
-  stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns());
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  stats.latencies[std::to_underlying(kind_of(pending.request))].add(now_ns - pending.sent_ns());
   stats.received_bytes += http.body.size();
   if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
+  // In a large batch, the requests delay each other.
+  constexpr size_t kMaxConcurrent = 8;
+  const bool is_small =
+      !pending.request.is_slow && pending.request.body.size() + http.body.size() <= RoundTrips::kMaxBytes;
+  if (is_small && in_flight_ < kMaxConcurrent) stats.round_trips.add(pending.sent_ns(), now_ns);
 
   S3Response response = interpret(pending, std::move(http));
   track_response(pending, response);

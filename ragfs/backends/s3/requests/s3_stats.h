@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "ragfs/backends/s3/requests/round_trips.h"
 #include "ragfs/base/latency_histogram.h"
 
 namespace ragfs::s3 {
@@ -22,6 +23,7 @@ inline constexpr std::array<const char*, kS3CallCount> kS3CallNames = {"list", "
 struct S3Stats {
   std::array<std::atomic<uint64_t>, kS3CallCount> requests{};  // attempts, including retries
   std::array<LatencyHistogram, kS3CallCount> latencies;        // of finished attempts, including failed ones
+  RoundTrips round_trips;
   std::atomic<uint64_t> retries{0};
   std::atomic<uint64_t> sent_bytes{0};  // request bodies only
   std::atomic<uint64_t> received_bytes{0};
