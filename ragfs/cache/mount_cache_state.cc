@@ -73,7 +73,7 @@ void MountCacheState::report_cached(PathView path, ObjectKind kind) const {
 }
 
 void MountCacheState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
-  identity_->hot.record(path, kind, reads);
+  identity_->hot.record_sample(path, kind, reads);
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::used);
 }
 

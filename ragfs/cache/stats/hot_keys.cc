@@ -8,6 +8,8 @@
 namespace ragfs {
 namespace {
 
+uint64_t hash_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
+
 bool hotter(const HotKey& a, const HotKey& b) { return a.reads != b.reads ? a.reads > b.reads : a.path < b.path; }
 
 std::vector<HotKey> hottest(std::vector<HotKey> keys, size_t max_keys) {
@@ -18,7 +20,7 @@ std::vector<HotKey> hottest(std::vector<HotKey> keys, size_t max_keys) {
 
 }  // namespace
 
-HotKeys::HotKeys() : sketch_(std::make_unique<std::array<Row, kRows>>()) {}
+HotKeys::HotKeys(const Clock& clock) : clock_(clock), sketch_(std::make_unique<std::array<Row, kRows>>()) {}
 
 uint64_t HotKeys::add(uint64_t hash, uint64_t reads) {
   constexpr uint64_t kMax = std::numeric_limits<uint32_t>::max();
@@ -54,10 +56,30 @@ HotKeys::Scope& HotKeys::scope_of(PathView path) {
   return scopes_[std::move(name)];
 }
 
-void HotKeys::record(PathView path, ObjectKind kind, uint64_t reads) {
-  const uint64_t hash = hash64(path.text(), static_cast<uint64_t>(kind));
-  if (recorded_.load(std::memory_order_relaxed) < kUnsampledReads) recorded_.fetch_add(1, std::memory_order_relaxed);
+void HotKeys::spend_token() {
+  constexpr int64_t kTokenNs = kNsPerSec / kExactPerSecond;
+  const int64_t now_ns = clock_.monotonic_ns();
+  bucket_full_ns_ = std::max(bucket_full_ns_, now_ns) + kTokenNs;
+  const int64_t until_ns = bucket_full_ns_ - now_ns >= kExactBurst * kTokenNs ? now_ns + kNsPerSec : 0;
+  if (samples_until_ns_.load(std::memory_order_relaxed) != until_ns) {
+    samples_until_ns_.store(until_ns, std::memory_order_relaxed);
+  }
+}
+
+void HotKeys::record_sample(PathView path, ObjectKind kind, uint64_t weight) {
+  const uint64_t hash = hash_of(path, kind);
   MutexLock lock(mutex_);
+  if (weight == 1) spend_token();
+  count(path, kind, hash, weight == 1 ? 1 : std::clamp<uint64_t>(add(hash, 0), 1, weight));
+}
+
+void HotKeys::record(PathView path, ObjectKind kind, uint64_t reads) {
+  const uint64_t hash = hash_of(path, kind);
+  MutexLock lock(mutex_);
+  count(path, kind, hash, reads);
+}
+
+void HotKeys::count(PathView path, ObjectKind kind, uint64_t hash, uint64_t reads) {
   reads_since_decay_ += reads;
   if (reads_since_decay_ >= kDecayEvery) decay();
   const uint64_t estimate = add(hash, reads);

@@ -68,13 +68,16 @@ TEST(HotKeysTest, OldCountsDecay) {
   for (const HotKey& key : top) EXPECT_TRUE(key.path != "/a/old" || key.reads < 10) << key.reads;
 }
 
+void read(HotKeys& keys, const std::string& path, int times = 1) {
+  for (int i = 0; i < times; ++i) {
+    if (const uint64_t weight = keys.sample()) keys.record_sample(P(path), ObjectKind::file, weight);
+  }
+}
+
 TEST(HotKeysTest, SamplesEveryFileOfALoop) {
   for (const size_t files : {2U, 3U, 16U}) {
     HotKeys keys;
-    for (size_t i = 0; i < files * 20'000; ++i) {
-      if (const uint64_t reads = keys.sample())
-        keys.record(P(fmt::format("/a/{}", i % files)), ObjectKind::file, reads);
-    }
+    for (size_t i = 0; i < files * 20'000; ++i) read(keys, fmt::format("/a/{}", i % files));
     const auto top = keys.top(PathView(), files);
     ASSERT_EQ(top.size(), files);
     for (const HotKey& key : top) EXPECT_NEAR(static_cast<double>(key.reads), 20'000, 10'000) << key.path;
@@ -82,22 +85,44 @@ TEST(HotKeysTest, SamplesEveryFileOfALoop) {
 }
 
 TEST(HotKeysTest, SampleWeightsAddUpToTheReadCount) {
-  HotKeys keys;
-  uint64_t recorded = 0;
-  uint64_t calls = 0;
+  const ManualClock clock;
+  HotKeys keys(clock);
+  int calls = 0;
   for (int i = 0; i < 640'000; ++i) {
-    const uint64_t reads = keys.sample();
-    if (reads == 0) continue;
-    keys.record(P("/a/f"), ObjectKind::file, reads);
-    recorded += reads;
+    const uint64_t weight = keys.sample();
+    if (weight == 0) continue;
+    keys.record_sample(P("/a/f"), ObjectKind::file, weight);
     ++calls;
-    if (i < 256) {
-      EXPECT_EQ(reads, 1U) << "the first reads are not sampled";
-    }
   }
-  EXPECT_NEAR(static_cast<double>(recorded), 640'000, 256);
-  EXPECT_LT(calls, 3'000U);
-  EXPECT_EQ(keys.top(PathView(), 1)[0].reads, recorded);
+  EXPECT_LT(calls, HotKeys::kExactBurst + 2'500);
+  EXPECT_NEAR(static_cast<double>(keys.top(PathView(), 1)[0].reads), 640'000, 512);
+}
+
+TEST(HotKeysTest, LightTrafficIsCountedExactly) {
+  ManualClock clock;
+  HotKeys keys(clock);
+  for (int second = 0; second < 100; ++second) {
+    read(keys, "/a/often", 100);
+    read(keys, fmt::format("/a/once{}", second));
+    clock.advance_ms(1'000);
+  }
+  const std::vector<HotKey> top = keys.top(PathView(), 2);
+  EXPECT_EQ(top[0], (HotKey{"/a/often", ObjectKind::file, 10'000}));
+  EXPECT_EQ(top[1].reads, 1U);
+}
+
+TEST(HotKeysTest, FilesOfABurstDoNotOutrankThoseThatAreReadOften) {
+  ManualClock clock;
+  HotKeys keys(clock);
+  read(keys, "/a/before", 100);
+  for (int i = 0; i < 50'000; ++i) read(keys, fmt::format("/a/once{}", i));
+  clock.advance_ms(1'000);
+  read(keys, "/a/after", 100);
+  const std::vector<HotKey> top = keys.top(PathView(), 3);
+  EXPECT_EQ(top[0].path, "/a/before");
+  EXPECT_EQ(top[1].path, "/a/after");
+  EXPECT_GE(top[1].reads, 84U);
+  EXPECT_LT(top[2].reads, 20U);
 }
 
 }  // namespace
