@@ -11,10 +11,12 @@
 #include <vector>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/json/json.h"
 #include "ragfs/mirror/trash.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::cli {
 namespace {
@@ -120,10 +122,22 @@ std::set<std::string> exported_accounts_with_acls(const std::string& directory) 
   return accounts;
 }
 
-std::set<std::string> enclosing_accounts_with_acls(const std::string& directory) {
+Result<std::set<std::string>> enclosing_accounts_with_acls(const Context& ctx, MountConfig mount,
+                                                           const CacheConfig& cache) {
   std::set<std::string> accounts;
+  if (!mount.has_local_dir()) {
+    const Result<Path> root = Path::parse("/" + mount.s3.prefix);
+    if (!root || !root->text().contains("/resources")) return accounts;
+    mount.s3.prefix.clear();
+    mount.s3.normalize_encoding_chars.clear();  // a prefix is never encoded
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_backend(mount, cache));
+    BackendFileSystem files(bucket);
+    Result<std::set<std::string>> found = receiving_accounts_with_acls(ctx, files, /*directory=*/"", *root);
+    return found || found.error().code != ErrorCode::permission_denied ? found : accounts;
+  }
   std::error_code error;
-  for (auto dir = std::filesystem::canonical(directory, error); dir.has_relative_path(); dir = dir.parent_path()) {
+  const std::filesystem::path root = std::filesystem::canonical(mount.local_dir, error);
+  for (auto dir = root; dir.has_relative_path(); dir = dir.parent_path()) {
     if (dir.filename() == "resources" && has_acls_on_host(dir.parent_path())) {
       accounts.insert(dir.parent_path().filename());
     }

@@ -8,6 +8,7 @@
 #include <set>
 #include <string>
 
+#include "ragfs/config.h"
 #include "ragfs/mirror/restore.h"
 
 namespace ragfs::cli {
@@ -21,8 +22,10 @@ Result<std::set<std::string>> accounts_with_acls(const Context& ctx, const Resto
 // storage, or of the tree above it. Ignores the files that it cannot read, because the import reports those.
 std::set<std::string> exported_accounts_with_acls(const std::string& directory);
 
-// Returns the accounts that use ACLs and have the host's `directory` at or below their resources.
-std::set<std::string> enclosing_accounts_with_acls(const std::string& directory);
+// Returns the accounts that use ACLs and have the root of `mount` at or below their resources. Ignores the settings
+// that it may not read. Errors: those of the bucket.
+Result<std::set<std::string>> enclosing_accounts_with_acls(const Context& ctx, MountConfig mount,
+                                                           const CacheConfig& cache);
 
 // Returns the accounts in `files` that use ACLs and would get resources from an import of the host's `directory` to
 // `target`. Reads nothing from `files` unless the import involves a directory named "resources".

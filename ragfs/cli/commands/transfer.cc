@@ -391,8 +391,9 @@ Result<std::set<std::string>> target_accounts_with_acls(Instance& instance, cons
   RAGFS_ASSIGN_OR_RETURN(std::set<std::string> accounts,
                          receiving_accounts_with_acls(context, instance.fs(), directory, to));
   // The account's settings are outside the tree if the mount is a part of its resources.
-  if (const MountConfig* const mount = mount_config_of(instance.config(), to); mount && mount->has_local_dir()) {
-    accounts.merge(enclosing_accounts_with_acls(mount->local_dir));
+  if (const MountConfig* const mount = mount_config_of(instance.config(), to)) {
+    RAGFS_ASSIGN_OR_RETURN(auto enclosing, enclosing_accounts_with_acls(context, *mount, instance.config().cache));
+    accounts.merge(enclosing);
   }
   return accounts;
 }
