@@ -27,6 +27,7 @@
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/runtime/setup/provider_descriptor.h"
 #include "ragfs/runtime/sole_writer_lock.h"
+#include "ragfs/runtime/tree/openviking_locks.h"
 
 namespace ragfs {
 namespace {
@@ -42,8 +43,7 @@ std::unexpected<Error> mount_error(const std::string& subject, const Error& erro
 
 // --- Start-up ---
 
-Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start,
-                                                 std::shared_ptr<ForeignLocks> foreign_locks) {
+Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start) {
   // 1. Check the configuration.
   RAGFS_RETURN_IF_ERROR(config.validate());
   // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
@@ -56,7 +56,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
-  if (foreign_locks != nullptr) self.build_top(std::move(foreign_locks));
+  if (auto foreign_locks = openviking_locks(self)) self.build_top(std::move(foreign_locks));
   // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
   if (config.is_ov_conf && provider_descriptor(config.cache.provider).serves_upstream) {
     RAGFS_RETURN_IF_ERROR(self.open_upstream_cache(config.cache));

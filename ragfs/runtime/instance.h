@@ -41,9 +41,8 @@ class Instance {
  public:
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
-  // If `foreign_locks` is set, the mutations of fs() take those locks too.
-  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once,
-                                                std::shared_ptr<ForeignLocks> foreign_locks = nullptr);
+  // Unless `config` chooses its path locks, mutations of OpenViking's storage through fs() take OpenViking's locks too.
+  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
   // Releases all lock sets and calls close().
   ~Instance();
   Instance(const Instance&) = delete;

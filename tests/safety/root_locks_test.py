@@ -1,4 +1,4 @@
-"""With --root, every interface respects the locks of OpenViking's module, at, below and above its storage."""
+"""With --root or a YAML file, every interface respects the locks of OpenViking's module, at, below and above its storage."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.command import ragfs, try_ragfs
+from harness.config import agfs_config, local_mount, s3_mount, write_config
 from harness.fuse_mount import Mount
 from harness.roots import make_tree
 from harness.s3_deployed import use_keys
@@ -76,6 +77,43 @@ def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     assert wait_until(
         lambda: [peer.read(f"/local/a/{path}") for path in ("d/sub/f", "file")] == [b"served", b"mounted"]
     )
+
+
+def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
+    peer = store.start()
+    for path in ("d/f", "file"):
+        peer.write(f"/local/a/{path}", b"old")
+    plugin, parameters = store.mount
+    if plugin == "localfs":
+        storage = local_mount(parameters["local_dir"], "/data/ov")
+    else:
+        storage = s3_mount(parameters["endpoint"], "/data/ov", prefix="viking")
+    mounts = [storage, {"path": "/data", "type": "memfs"}]
+    config = write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))
+    leases = [peer.acquire("/local/a/d", "tree"), peer.acquire("/local/a/file", "exact")]
+    for path in ("d/f", "file"):
+        ragfs("-c", config, "--timeout", "3", "write", f"/data/ov/a/{path}", "new", code=LOCK_CONFLICT)
+        assert peer.read(f"/local/a/{path}") == b"old"
+    ragfs("-c", config, "write", "/data/file", "new")
+    for lease in leases:
+        peer.release(lease)
+    ragfs("-c", config, "write", "/data/ov/a/file", "new")
+    ragfs("-c", config, "rm", "-r", "/data/ov/a/d")
+    assert wait_until(lambda: peer.read("/local/a/file") == b"new")
+    assert [entry["name"] for entry in peer.ls("/local/a")] == ["file"]
+
+
+def test_an_import_inside_resources_with_access_rules_needs_the_confirmation(store, outer, tmp_path):
+    peer, source = store.start(), make_tree(tmp_path / "source", {"new.md": b"restricted"})
+    for account, enabled in (("open", "false"), ("guarded", "true")):
+        peer.write(f"/local/{account}/_system/setting.json", b'{"acl": {"enabled": %s}}' % enabled.encode())
+        peer.write(f"/local/{account}/resources/r/old.md", b"")
+    ragfs("--root", f"{outer}/viking/open/resources/r", "import", source)
+    load = ["--root", f"{outer}/viking/guarded/resources/r", "import", source]
+    assert "accounts: guarded." in ragfs(*load, code=1).stderr
+    assert [entry["name"] for entry in peer.ls("/local/guarded/resources/r")] == ["old.md"]
+    ragfs(*load, "--accept-lost-acls")
+    assert wait_until(lambda: len(peer.ls("/local/guarded/resources/r")) == 2)
 
 
 def test_moves_and_removals_leave_no_lock_file(store, outer, tmp_path):

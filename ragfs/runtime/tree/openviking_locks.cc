@@ -26,10 +26,11 @@ constexpr std::string_view kOpenVikingMount = "/local";
 constexpr size_t kMaxKnownDirectories = 4096;
 constexpr size_t kMaxOpenStorages = 16;
 
+// Takes and returns paths that are relative to the root of the only mount of its configuration.
 // A "location" is an absolute path of the host, or a path from the root of the bucket.
-class OpenVikingLocks final : public ForeignLocks {
+class MountLocks final : public ForeignLocks {
  public:
-  OpenVikingLocks(Config config, Path location) : config_(std::move(config)), location_(std::move(location)) {}
+  MountLocks(Config config, Path location) : config_(std::move(config)), location_(std::move(location)) {}
 
   Result<std::optional<ForeignTree>> find(const Context& ctx, const PathLockRequest& request) override {
     const std::vector<Path> dirs = locations_above(request);
@@ -167,24 +168,82 @@ class OpenVikingLocks final : public ForeignLocks {
   }
 
   const Config config_;
-  const Path location_;  // of the tree's root
+  const Path location_;  // of the mount's root
   Mutex mutex_;
   std::shared_ptr<Backend> bucket_ RAGFS_GUARDED_BY(mutex_);                      // without a prefix
   std::map<Path, KnownDirectory> known_ RAGFS_GUARDED_BY(mutex_);                 // by location
   std::map<Path, std::shared_ptr<Instance>> instances_ RAGFS_GUARDED_BY(mutex_);  // by the location of the storage
 };
 
-}  // namespace
-
-std::shared_ptr<ForeignLocks> openviking_locks(const Config& config) {
-  const MountConfig& mount = config.mounts.front();
+// Returns nullptr if OpenViking cannot use that type of storage.
+std::shared_ptr<ForeignLocks> locks_of_mount(Config config, const MountConfig& mount) {
   if (!mount.has_local_dir() && mount.s3.bucket.empty()) return nullptr;
-  std::error_code error;  // opening the mount reports it
+  std::error_code error;  // the mutation reports it
   const std::string text =
       mount.has_local_dir() ? std::filesystem::canonical(mount.local_dir, error).string() : "/" + mount.s3.prefix;
   Result<Path> location = Path::parse(text);
   if (error || !location) return nullptr;
-  return std::make_shared<OpenVikingLocks>(config, *std::move(location));
+  config.mounts = {mount};
+  config.mounts.front().backups.clear();
+  return std::make_shared<MountLocks>(std::move(config), *std::move(location));
+}
+
+// Passes each request to the MountLocks of its mount. Mounts can come and go while the instance runs.
+class InstanceLocks final : public ForeignLocks {
+ public:
+  explicit InstanceLocks(const Instance& instance) : instance_(instance) {}
+
+  Result<std::optional<ForeignTree>> find(const Context& ctx, const PathLockRequest& request) override {
+    const Result<Mount> mount = instance_.table().mount_of(request.path);
+    const std::shared_ptr<ForeignLocks> locks = mount ? locks_of(*mount) : nullptr;
+    if (locks == nullptr) return std::nullopt;
+    RAGFS_ASSIGN_OR_RETURN(std::optional<ForeignTree> tree,
+                           locks->find(ctx, {request.path.relative_to(mount->path), request.kind}));
+    if (tree) {
+      RAGFS_ASSIGN_OR_RETURN(tree->root, Path::concat(mount->path, tree->root));
+    }
+    return tree;
+  }
+
+ private:
+  struct KnownMount {
+    std::weak_ptr<FileSystem> files;
+    std::shared_ptr<ForeignLocks> locks;  // may be nullptr
+  };
+
+  std::shared_ptr<ForeignLocks> locks_of(const Mount& mount) {
+    const auto is_current = [&](const KnownMount& known) { return known.files.lock() == mount.file_system; };
+    {
+      const MutexLock lock(mutex_);
+      if (const auto found = mounts_.find(mount.path); found != mounts_.end() && is_current(found->second)) {
+        return found->second.locks;
+      }
+    }
+    KnownMount added{mount.file_system, nullptr};
+    for (const MountConfig& config : instance_.mount_configs()) {
+      if (Path::parse(config.path) == mount.path) added.locks = locks_of_mount(instance_.config(), config);
+    }
+    std::vector<KnownMount> outdated;  // closed after the mutex is released
+    const MutexLock lock(mutex_);
+    for (auto at = mounts_.begin(); at != mounts_.end();) {
+      const bool is_outdated = at->first == mount.path ? !is_current(at->second) : at->second.files.expired();
+      if (is_outdated) outdated.push_back(std::move(at->second));
+      at = is_outdated ? mounts_.erase(at) : std::next(at);
+    }
+    return mounts_.try_emplace(mount.path, std::move(added)).first->second.locks;
+  }
+
+  const Instance& instance_;
+  Mutex mutex_;
+  std::map<Path, KnownMount> mounts_ RAGFS_GUARDED_BY(mutex_);
+};
+
+}  // namespace
+
+std::shared_ptr<ForeignLocks> openviking_locks(const Instance& instance) {
+  const Config& config = instance.config();
+  const bool is_chosen = config.places.contains("storage.agfs.pathlock.provider") || instance.lock_server() != nullptr;
+  return config.is_ov_conf || is_chosen ? nullptr : std::make_shared<InstanceLocks>(instance);
 }
 
 }  // namespace ragfs

@@ -11,7 +11,6 @@
 #include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/overlay.h"
-#include "ragfs/runtime/tree/openviking_locks.h"
 #include "ragfs/runtime/tree/url.h"
 
 namespace ragfs {
@@ -127,8 +126,7 @@ Result<std::unique_ptr<Instance>> open_tree(const TreeChoice& choice, const Conf
   if (!choice.cache.directory.empty()) {
     RAGFS_RETURN_IF_ERROR(create_cache_directory(config.cache.embedded.disk.directories.front()));
   }
-  // A configuration file can choose its path locks, but --root cannot.
-  return Instance::open(config, mirror_start, choice.root.empty() ? nullptr : openviking_locks(config));
+  return Instance::open(config, mirror_start);
 }
 
 }  // namespace ragfs
