@@ -16,7 +16,7 @@ endif()
 
 set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)  # pybind11 would turn it on
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
-                    bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc module.cc version_check.cc)
+                    bind_locks.cc bind_mounts.cc bind_privacy.cc bind_tree.cc convert.cc module.cc version_check.cc)
 ragfs_embed_text(ragfs_python python/version_check.py python/version_check.h ragfs::python::version_check_source)
 # The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
 ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)
@@ -28,6 +28,19 @@ foreach(file __init__.py _inline.py openviking.py py.typed)
   configure_file(ragfs_asyncio/${file} ragfs_asyncio/${file} COPYONLY)
   install(FILES ragfs_asyncio/${file} DESTINATION ragfs_asyncio COMPONENT python EXCLUDE_FROM_ALL)
 endforeach()
+
+# So is ragfs_fsspec. In the build directory, this metadata stands in for the entry points of the wheel.
+foreach(file __init__.py _bulk.py _file_system.py _files.py _trees.py py.typed upath.py)
+  configure_file(ragfs_fsspec/${file} ragfs_fsspec/${file} COPYONLY)
+  install(FILES ragfs_fsspec/${file} DESTINATION ragfs_fsspec COMPONENT python EXCLUDE_FROM_ALL)
+endforeach()
+file(CONFIGURE OUTPUT ragfs_fsspec.dist-info/METADATA CONTENT "Name: ragfs-fsspec\nVersion: ${PROJECT_VERSION}\n")
+file(CONFIGURE OUTPUT ragfs_fsspec.dist-info/entry_points.txt CONTENT [=[
+[fsspec.specs]
+ragfs = ragfs_fsspec:RagfsFileSystem
+[universal_pathlib.implementations]
+ragfs = ragfs_fsspec.upath:RagfsPath
+]=])
 
 # The wheel (pyproject.toml).
 install(TARGETS ragfs_python LIBRARY DESTINATION . COMPONENT python EXCLUDE_FROM_ALL)

@@ -11,6 +11,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
 #include "python/bind.h"
+#include "python/bind_tree.h"
 #include "python/version_check.h"
 #include "ragfs/build_config.h"
 
@@ -115,6 +116,7 @@ PYBIND11_MODULE(ragfs_python, module) {
   rp::bind_mounts(type);
   rp::bind_locks(type);
   rp::bind_privacy(module);
+  rp::bind_tree(module);
   module.def("reopen_tracing_file",
              [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [PART...]     (default: the first four)
+#   scripts/install_test_tools.sh [PART...]     (default: the first five)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
+#   fsspec      build/fsspec: fsspec, its peers and its users, from tests/python_files/requirements.txt
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 #   etcd        build/etcd: etcd from Debian, unless it is on the PATH
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
@@ -53,20 +54,21 @@ install_compose() { install_from_conda build/compose docker-compose=5.5.1; }
 install_rclone() { install_from_conda build/rclone rclone=1.73; }
 install_garage() { install_from_conda build/garage garage=2.2; }
 
-# install_from_pypi FOLDER PATTERN
-# Installs the lines of tests/requirements.txt that match the pattern.
+# install_from_pypi FOLDER PATTERN [FILE]
+# Installs the lines of the file, by default tests/requirements.txt, that match the pattern.
 install_from_pypi() {
-  local folder=$1 marker=$1/requirements.sha256 packages digest
-  mapfile -t packages < <(grep -E "$2" tests/requirements.txt)
-  digest=$("$PYTHON" --version | cat - tests/requirements.txt | sha256sum | cut -d' ' -f1)
+  local folder=$1 marker=$1/requirements.sha256 file=${3:-tests/requirements.txt} packages digest
+  mapfile -t packages < <(grep -E "$2" "$file")
+  digest=$("$PYTHON" --version | cat - "$file" | sha256sum | cut -d' ' -f1)
   up_to_date "$marker" "$digest" && return
-  echo "Installing Python packages of tests/requirements.txt into $folder"
+  echo "Installing Python packages of $file into $folder"
   "$PYTHON" -I -m venv --clear "$folder" || die "cannot create $folder. Install the package python3-venv."
   "$folder/bin/python3" -I -m pip install --quiet --disable-pip-version-check --no-compile "${packages[@]}"
   echo "$digest" >"$marker"
 }
 
 install_venv() { install_from_pypi build/venv '^[^#]'; }
+install_fsspec() { install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt; }
 install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
 
 # The SDK and the worker do not use Python, so the package for 3.11 also serves the versions that have none.
@@ -201,11 +203,11 @@ install_sysroot() {
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
-(($#)) || set -- servers venv prometheus etcd
+(($#)) || set -- servers venv fsspec prometheus etcd
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
-    ceph | garage | moto | volumes) "install_$part" ;;
+    ceph | fsspec | garage | moto | volumes) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

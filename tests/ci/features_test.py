@@ -23,6 +23,7 @@ FEATURES = {
     "the command line": r"command_line\.",
     "the C++ library": r"packaging\.embedding\.examples_work",
     "the web console": r"console\.console\.",
+    "fsspec on S3": r"python_files\.fsspec\.on_s3\.abstract",
     "HTTP, in the release build": r"http\.api\..*\.release ",
     "installing and uninstalling the wheel": r"python\.wheel\.wheel_replaces.* wheel",
     "installing and upgrading with uv": r"packaging\.uv\.upgrade_keeps.* wheel",

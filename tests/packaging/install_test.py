@@ -164,7 +164,7 @@ def test_build_without_optional_features(tmp_path):
     assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|git2|fuse3/)\S*", headers)
     shutil.rmtree(build)
 
-    [module] = set(site.iterdir()) - {site / "ragfs", site / "ragfs_asyncio"}
+    [module] = set(site.iterdir()) - {site / "ragfs", site / "ragfs_asyncio", site / "ragfs_fsspec"}
     for binary in [*installed.binaries(), module]:
         assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost|fuse)|not found", run("ldd", binary)), (
             binary

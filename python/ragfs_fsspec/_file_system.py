@@ -1,0 +1,523 @@
+"""RagfsFileSystem: fsspec's interface to a tree of the module.
+
+It keeps no listings or contents itself, because only the module's cache learns about the changes of other processes.
+Thread safety: all methods may be called from any thread. A transaction applies to all users of its object.
+"""
+
+import contextlib
+import errno
+import hashlib
+import io
+import os
+import posixpath
+import shutil
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime, timezone
+from typing import IO, TYPE_CHECKING, Any, BinaryIO, Literal, TextIO, overload
+
+from fsspec import AbstractFileSystem
+from fsspec.callbacks import DEFAULT_CALLBACK, Callback
+from fsspec.compression import compr
+from fsspec.config import apply_config
+from fsspec.core import get_compression
+from fsspec.implementations.local import LocalFileSystem
+from fsspec.utils import stringify_path
+
+from ragfs_fsspec import _bulk, _trees
+from ragfs_fsspec._bulk import Name, Names
+from ragfs_fsspec._files import BLOCK_BYTES, MAX_READ_BYTES, CompressingWriter, Reader, TextWriter, Writer
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
+
+Info = dict[str, Any]
+ABSENT = (FileNotFoundError, NotADirectoryError)
+# fsspec and its users pass these to every file system. They concern the cache of listings, which this one lacks.
+IGNORED_OPTIONS = {"asynchronous", "listings_expiry_time", "loop", "max_paths", "use_listings_cache"}
+
+
+def os_error(number: int, path: str) -> OSError:
+    return OSError(number, os.strerror(number), path)
+
+
+class _ByAbsolutePaths(type(AbstractFileSystem)):  # type: ignore[misc]
+    """fsspec's metaclass finds cached objects by their options, and keeps the options for pickling."""
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if arguments and "root" not in options:
+            options["root"], arguments = arguments[0], arguments[1:]
+        if options.get("skip_instance_cache"):
+            _trees.stop_sharing()
+        return super().__call__(*arguments, **_trees.with_absolute_paths(apply_config(cls, options)))
+
+
+class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: ignore[misc]
+    """A RAGFS tree. The options are those of the command `ragfs`.
+
+    root: a directory, s3://BUCKET/PREFIX, sqlite:FILE, postgres://... or mysql://...
+    config: instead of root, a ragfs.yaml or an ov.conf. Without both, $RAGFS_CONFIG or ./ragfs.yaml is used.
+    cache: with root, the URL of a Redis server that holds the cache.
+    cache_dir: with root, a directory for the cache on disk.
+    cache_size: with root, the size of the cache in cache_dir, or else in memory, in bytes or like "2GiB".
+    exclusive: whether only RAGFS changes the bucket or the database.
+    durability: "sync" (the default), "atomic" or "none".
+    timeout: the time limit of each read or change, in seconds; 0 means no limit.
+    bypass_cache: read from the backend instead of the cache.
+
+    Raises ValueError if the tree cannot be opened with these options.
+    """
+
+    protocol = "ragfs"
+    root_marker = "/"
+
+    def __init__(
+        self,
+        root: Name | None = None,
+        *,
+        config: Name | None = None,
+        cache: str | None = None,
+        cache_dir: Name | None = None,
+        cache_size: int | str | None = None,
+        exclusive: bool | None = None,
+        durability: Literal["sync", "atomic", "none"] | None = None,
+        timeout: float = 0,
+        bypass_cache: bool = False,
+        **ignored: object,
+    ) -> None:
+        if unknown := sorted(ignored.keys() - IGNORED_OPTIONS):
+            raise TypeError(f"unknown option {unknown[0]!r}; help(ragfs_fsspec.RagfsFileSystem) lists the options")
+        # pybind11 would quote all arguments in its TypeError, and a URL may contain a password.
+        if not isinstance(bypass_cache, bool) or not isinstance(exclusive, bool | None):
+            raise TypeError("exclusive and bypass_cache must be True or False")
+        super().__init__(use_listings_cache=False)
+        texts = ("" if value is None else str(value) for value in (root, config, cache, cache_dir, cache_size))
+        options = (*texts, exclusive, str(durability or ""), float(timeout or 0), bypass_cache)
+        self._tree = _trees.shared_tree(_trees.TreeOptions._make(options))
+
+    @classmethod
+    def clear_instance_cache(cls) -> None:
+        _trees.stop_sharing()
+        super().clear_instance_cache()
+
+    @classmethod
+    def _strip_protocol(cls, path: Any) -> Any:
+        if isinstance(path, list):
+            return [cls._strip_protocol(item) for item in path]
+        text = path if isinstance(path, str) else stringify_path(path)
+        text = "/" + text.removeprefix("ragfs://").strip("/")
+        if "//" in text or "/." in text:
+            # ".." stays, so that the module refuses it, as it does for the command.
+            text = "/" + "/".join(part for part in text.split("/") if part not in ("", "."))
+        return text
+
+    # --- Metadata ---
+
+    def info(self, path: Name, **_: object) -> Info:
+        return self._tree.info(self._strip_protocol(path))
+
+    def _type_of(self, path: Name) -> str | None:
+        """Unlike in fsspec's base class, a failure of the storage raises, so that it is not mistaken for absence."""
+        try:
+            return str(self.info(path)["type"])
+        except ABSENT:
+            return None
+
+    def exists(self, path: Name, **_: object) -> bool:
+        return self._type_of(path) is not None
+
+    def isdir(self, path: Name) -> bool:
+        return self._type_of(path) == "directory"
+
+    def isfile(self, path: Name) -> bool:
+        return self._type_of(path) == "file"
+
+    def size(self, path: Name) -> int:
+        return int(self.info(path)["size"])
+
+    def modified(self, path: Name) -> datetime:
+        return datetime.fromtimestamp(self.info(path)["mtime"], timezone.utc)
+
+    def ukey(self, path: Name) -> str:
+        # Size and time are not enough: two writes to S3 within one second have the same time.
+        info = self.info(path)
+        version = self._tree.version(info["name"]) if info["type"] == "file" else b""
+        return hashlib.sha256(ascii((info["name"], info["size"], version or info["mtime"])).encode()).hexdigest()
+
+    def checksum(self, path: Name) -> int:
+        return int(self.ukey(path), 16)
+
+    def _follow_links(self, entries: list[Info]) -> list[Info]:
+        """Describes a symlink to a file as that file. A link to a directory stays "other", so no walk enters it."""
+        for entry in entries:
+            if entry["type"] == "other":
+                with contextlib.suppress(OSError):  # the link is broken, or leaves the tree
+                    if (target := self._tree.info(entry["name"]))["type"] == "file":
+                        entry.update(target, islink=True)
+        return entries
+
+    @overload
+    def ls(self, path: Name, detail: Literal[True] = True, **_: object) -> list[Info]: ...
+    @overload
+    def ls(self, path: Name, detail: Literal[False], **_: object) -> list[str]: ...
+    def ls(self, path: Name, detail: bool = True, **_: object) -> list[Info] | list[str]:
+        try:
+            entries = self._tree.entries(self._strip_protocol(path))
+        except NotADirectoryError:
+            entries = [self.info(path)]
+        entries.sort(key=lambda entry: entry["name"])
+        return self._follow_links(entries) if detail else [entry["name"] for entry in entries]
+
+    def find(
+        self, path: Name, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **_: object
+    ) -> Any:
+        """Returns the sorted paths at and below `path`, or with `detail` a dict of their info()."""
+        if maxdepth is not None and maxdepth < 1:
+            raise ValueError("maxdepth must be at least 1")
+        entries: list[Info] = []
+        with contextlib.suppress(*ABSENT):
+            with contextlib.suppress(NotADirectoryError):
+                entries = self._follow_links(self._tree.entries_below(self._strip_protocol(path), maxdepth))
+            if withdirs or not entries:
+                entries.append(self.info(path))
+        found = {entry["name"]: entry for entry in entries if withdirs or entry["type"] != "directory"}
+        return {name: found[name] for name in sorted(found)} if detail else sorted(found)
+
+    def expand_path(self, path: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> list[str]:
+        return _bulk.expand(self, path, recursive, maxdepth)
+
+    # --- Files ---
+
+    @overload
+    def open(
+        self, path: Name, mode: Literal["rb", "wb", "ab", "xb"] = "rb", *arguments: Any, **options: Any
+    ) -> BinaryIO: ...
+    @overload
+    def open(
+        self, path: Name, mode: Literal["r", "w", "a", "x", "rt", "wt", "at", "xt"], *arguments: Any, **options: Any
+    ) -> TextIO: ...
+    @overload
+    def open(self, path: Name, mode: str, *arguments: Any, **options: Any) -> IO[Any]: ...
+    def open(
+        self,
+        path: Name,
+        mode: str = "rb",
+        block_size: int | None = None,
+        cache_options: object = None,
+        compression: str | None = None,
+        **options: Any,
+    ) -> Any:
+        """Opens a file. Writing creates the missing directories, and changes the file only when it is closed.
+
+        If an exception ends the `with` block of a writer, its data is discarded and the file keeps its old content.
+        """
+        kind = mode.replace("b" if "b" in mode else "t", "", 1)
+        name = self._strip_protocol(path)
+        compress = compr[get_compression(name, compression)] if compression else None
+        autocommit = options.get("autocommit", not self._intrans)
+        file = self._open(name, kind + "b", block_size, autocommit)
+        text_options = {key: options[key] for key in ("encoding", "errors", "newline") if key in options}
+        if isinstance(file, Reader):
+            reader = compress(file, mode="r") if compress else file
+            return reader if "b" in mode else io.TextIOWrapper(reader, **text_options)
+        if not autocommit:
+            self.transaction.files.append(file)
+        try:
+            writer = CompressingWriter(compress(file, mode=kind), file) if compress else file
+            return writer if "b" in mode else TextWriter(writer, **text_options)
+        except BaseException:
+            file.discard()  # an unknown encoding, for example, must not empty the file
+            raise
+
+    def _open(
+        self, path: str, mode: str = "rb", block_size: object = None, autocommit: bool = True, **_: object
+    ) -> Reader | Writer:
+        path = self._strip_protocol(path)
+        if mode == "rb":
+            is_size = isinstance(block_size, int) and block_size > 0  # fsspec also passes 0 and "default"
+            return Reader(self, self._tree, path, block_size if is_size else BLOCK_BYTES)  # type: ignore[arg-type]
+        if mode not in ("wb", "ab", "xb"):
+            raise io.UnsupportedOperation(f"{path}: the mode must be r, w, a or x, optionally with b or t")
+        # The write checks this again, atomically.
+        if mode == "xb" and self.exists(path):
+            raise os_error(errno.EEXIST, path)
+        return Writer(self, self._tree, path, mode, autocommit)
+
+    def cat_file(self, path: Name, start: int | None = None, end: int | None = None, **_: object) -> bytes:
+        name, offset = self._strip_protocol(path), start or 0
+        if offset >= 0 and (end is None or end > offset):
+            return self._tree.read(name, offset, 0 if end is None else end - offset)
+        head, state = self._tree.read_start(name, 1)
+        offset, stop, _step = slice(start, end).indices(state[0])
+        if stop <= max(offset, len(head)):
+            return head[offset:stop]
+        return self._tree.read_part(name, state, offset, stop - offset)
+
+    def cat(self, path: Names, recursive: bool = False, on_error: str = "raise", **options: Any) -> Any:
+        """Returns the bytes of one file, or for a list, a pattern or a directory a dict of them by path."""
+        if not _bulk.is_list(path) and not recursive and not _bulk.is_pattern(self, stringify_path(path)):
+            return self.cat_file(stringify_path(path), **options)
+        paths = self.expand_path(path, recursive, options.get("maxdepth"))
+        start, end = options.get("start"), options.get("end")
+        is_whole = start is None and end is None
+        results = self._tree.read_many(paths) if is_whole else self.cat_ranges(paths, start, end)
+        named = set(self._strip_protocol(_bulk.as_list(path)))
+        contents: dict[str, bytes | OSError] = {}
+        for name, result in zip(paths, results):
+            if isinstance(result, IsADirectoryError) and (recursive or name not in named):
+                continue
+            if isinstance(result, OSError) and on_error == "raise":
+                raise result
+            if isinstance(result, bytes) or on_error == "return":
+                contents[name] = result
+        is_one_file = not _bulk.is_list(path) and contents.keys() == named
+        return contents[paths[0]] if is_one_file else contents
+
+    def cat_ranges(
+        self,
+        paths: Sequence[Name],
+        starts: Sequence[int | None] | int | None,
+        ends: Sequence[int | None] | int | None,
+        max_gap: int | None = None,
+        on_error: str = "return",
+        **_: object,
+    ) -> list[bytes | OSError]:
+        def read(part: tuple[Name, int | None, int | None]) -> bytes | OSError:
+            try:
+                return self.cat_file(*part)
+            except OSError as error:
+                if on_error != "return":
+                    raise
+                return error
+
+        firsts, lasts = (bound if isinstance(bound, Sequence) else [bound] * len(paths) for bound in (starts, ends))
+        return list(_bulk.concurrently(read, zip(paths, firsts, lasts, strict=True)))
+
+    def pipe_file(self, path: Name, value: "ReadableBuffer", mode: str = "overwrite", **_: object) -> None:
+        data = memoryview(value)
+        if self._intrans:
+            with self.open(path, "xb" if _must_be_new(mode) else "wb") as file:
+                file.write(data)
+        else:
+            self._tree.write(self._strip_protocol(path), data, _must_be_new(mode))
+
+    def pipe(self, path: "Name | Mapping[str, ReadableBuffer]", value: Any = None, **options: Any) -> None:
+        given = path.items() if isinstance(path, Mapping) else [(path, value)]
+        items = {self._strip_protocol(name): data for name, data in given}
+        list(_bulk.concurrently(lambda name: self.pipe_file(name, items[name], **options), items))
+
+    def touch(self, path: Name, truncate: bool = True, **_: object) -> None:
+        if truncate:
+            self.pipe_file(path, b"")
+        else:
+            self._tree.touch(self._strip_protocol(path))
+
+    # --- Directories and removal ---
+
+    def mkdir(self, path: Name, create_parents: bool = True, **_: object) -> None:
+        name = self._strip_protocol(path)
+        if not create_parents and not self.exists(posixpath.dirname(name)):  # S3 itself needs no parent
+            raise os_error(errno.ENOENT, name)
+        self._tree.mkdir(name, create_parents)
+
+    def makedirs(self, path: Name, exist_ok: bool = False) -> None:
+        # The lookup comes first because it takes no lock, and the cache usually answers it.
+        if exist_ok and self.isdir(path):
+            return
+        try:
+            self.mkdir(path)
+        except FileExistsError:
+            if not exist_ok or not self.isdir(path):
+                raise
+
+    def rmdir(self, path: Name) -> None:
+        info = self.info(path)
+        if info["type"] != "directory":
+            raise os_error(errno.ENOTDIR, info["name"])
+        self._tree.remove(info["name"], False)
+
+    def rm_file(self, path: Name) -> None:
+        """Removes a file or an empty directory."""
+        self._tree.remove(self._strip_protocol(path), False)
+
+    def rm(self, path: Names, recursive: bool = False, maxdepth: int | None = None) -> None:
+        if "" in _bulk.as_list(path):
+            raise os_error(errno.ENOENT, "")  # an unset variable must not empty the tree
+        if recursive and maxdepth is None:
+            names = set(self.expand_path(path))
+            outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
+            list(_bulk.concurrently(lambda name: self._tree.remove(name, True), outermost))
+            return
+        names = set(self.expand_path(path, recursive, maxdepth))
+        directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
+        list(_bulk.concurrently(self.rm_file, sorted(names - directories)))
+        self._remove_emptied(directories)
+
+    def _remove_emptied(self, directories: set[str]) -> None:
+        for directory in sorted(directories - {"/"}, reverse=True):
+            with contextlib.suppress(FileNotFoundError):  # in S3, a directory may disappear with its last file
+                self.rm_file(directory)
+
+    # --- Copies and moves ---
+
+    def cp_file(self, path1: Name, path2: Name, **_: object) -> None:
+        try:
+            self._tree.copy(self._strip_protocol(path1), self._strip_protocol(path2))
+        except IsADirectoryError:
+            if not self.isdir(path1):
+                raise os_error(errno.EISDIR, self._strip_protocol(path2)) from None
+            self.makedirs(path2, exist_ok=True)
+
+    def copy(
+        self,
+        path1: Names,
+        path2: Names,
+        recursive: bool = False,
+        maxdepth: int | None = None,
+        on_error: str | None = None,
+        **_: object,
+    ) -> None:
+        """With on_error="ignore", a missing source is skipped."""
+
+        def copy_one(source: str, target: str, **_: object) -> None:
+            with contextlib.suppress(FileNotFoundError) if on_error == "ignore" else contextlib.nullcontext():
+                self.cp_file(source, target)
+
+        _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one)
+
+    def mv(self, path1: Names, path2: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> None:
+        """Renames a file or a directory. Only between two mounts is it copied."""
+        sources, targets = _bulk.as_list(path1), _bulk.as_list(path2)
+        if "" in sources:
+            raise os_error(errno.ENOENT, "")
+        is_one_name = not _bulk.is_list(path1) and not _bulk.is_list(path2) and not _bulk.is_pattern(self, sources[0])
+        if is_one_name and maxdepth is None:
+            source, target = self._strip_protocol(sources[0]), self._strip_protocol(targets[0])
+            if source != target and _bulk.is_directory_target(self, targets[0]):
+                target = posixpath.join(target, posixpath.basename(source))
+            # As in a copy, "directory/" stands for the contents of the directory.
+            if not sources[0].endswith("/") or source == target:
+                self._move(source, target)
+                return
+        self._move_each(_bulk.pairs(self, path1, self, path2, recursive, maxdepth))
+
+    def _move(self, source: str, target: str) -> None:
+        if not self._tree.rename(source, target):
+            names = self.find(source, withdirs=True) or [source]
+            if len(names) > 1:
+                self._move_each([(name, target + name.removeprefix(source.rstrip("/"))) for name in names])
+                return
+            self.cp_file(source, target)
+            self.rm_file(source)
+
+    def _move_each(self, moves: list[tuple[str, str]]) -> None:
+        moves = [(source, target) for source, target in moves if source != target]
+        if not _bulk.are_independent(moves, same_file_system=True):
+            raise ValueError("the move would overwrite one of its own files; move the files in separate calls")
+        # A directory whose entries move one by one is merged with its target, and removed when it is empty.
+        parents = {posixpath.dirname(source) for source, _ in moves}
+        for source, target in moves:
+            if source in parents:
+                self.makedirs(target, exist_ok=True)
+        list(_bulk.concurrently(lambda move: self._move(*move), [move for move in moves if move[0] not in parents]))
+        self._remove_emptied(parents.intersection(source for source, _ in moves))
+
+    def get_file(
+        self,
+        rpath: Name,
+        lpath: Any = None,
+        callback: Callback = DEFAULT_CALLBACK,
+        outfile: BinaryIO | None = None,
+        **_: object,
+    ) -> None:
+        if hasattr(lpath, "write"):
+            outfile = lpath
+        try:
+            source = Reader(self, self._tree, self._strip_protocol(rpath), BLOCK_BYTES)
+        except IsADirectoryError:
+            if outfile is not None:
+                raise
+            os.makedirs(lpath, exist_ok=True)
+            return
+        if outfile is None:
+            os.makedirs(os.path.dirname(lpath) or ".", exist_ok=True)
+        with source, open(lpath, "wb") if outfile is None else contextlib.nullcontext(outfile) as target:
+            callback.set_size(source.size)
+            while data := source.read(min(MAX_READ_BYTES, source.size)):
+                target.write(data)
+                callback.relative_update(len(data))
+
+    def put_file(
+        self, lpath: Name, rpath: Name, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: object
+    ) -> None:
+        if os.path.isdir(lpath):
+            self.makedirs(rpath, exist_ok=True)
+            return
+        with open(lpath, "rb") as source:
+            status = os.fstat(source.fileno())
+            callback.set_size(status.st_size)
+            # The size of a pipe or of a file in /proc says nothing about its content.
+            if stat.S_ISREG(status.st_mode) and status.st_size > MAX_READ_BYTES and not self._intrans:
+                self._tree.write_from(self._strip_protocol(rpath), source.fileno(), _must_be_new(mode))
+            else:
+                with self.open(rpath, "xb" if _must_be_new(mode) else "wb") as target:
+                    shutil.copyfileobj(source, target)
+            callback.relative_update(status.st_size)
+
+    def get(
+        self,
+        rpath: Names,
+        lpath: Names,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **_: object,
+    ) -> None:
+        _transfer(self, rpath, LocalFileSystem(), lpath, recursive, maxdepth, callback, self.get_file)
+
+    def put(
+        self,
+        lpath: Names,
+        rpath: Names,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        mode: str = "overwrite",
+        **_: object,
+    ) -> None:
+        def put_one(source: str, target: str, callback: Callback) -> None:
+            self.put_file(source, target, callback, mode)
+
+        _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one)
+
+
+def _must_be_new(mode: str) -> bool:
+    if mode not in ("overwrite", "create"):
+        raise ValueError(f"mode must be 'overwrite' or 'create', not {mode!r}")
+    return mode == "create"
+
+
+def _ancestors(path: str) -> Iterator[str]:
+    while path != "/":
+        path = posixpath.dirname(path)
+        yield path
+
+
+def _transfer(
+    source_fs: AbstractFileSystem,
+    source: Names,
+    target_fs: AbstractFileSystem,
+    target: Names,
+    recursive: bool,
+    maxdepth: int | None,
+    callback: Callback,
+    copy_one: Callable[..., None],
+) -> None:
+    def copy_pair(pair: tuple[str, str]) -> None:
+        with callback.branched(*pair) as child:
+            copy_one(*pair, callback=child)
+
+    copies = _bulk.pairs(source_fs, source, target_fs, target, recursive, maxdepth)
+    callback.set_size(len(copies))
+    for _ in _bulk.concurrently(copy_pair, copies, _bulk.are_independent(copies, source_fs is target_fs)):
+        callback.relative_update(1)

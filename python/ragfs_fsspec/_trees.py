@@ -1,0 +1,83 @@
+"""Opens the trees of the module, shares them between file system objects, and closes them at exit.
+
+fsspec creates a file system object for each thread. They must share one tree, because a tree has its own connections
+and path locks, and storage whose path locks are kept in memory accepts only one writing tree.
+Thread safety: all functions may be called from any thread.
+"""
+
+import atexit
+import os
+import re
+import warnings
+import weakref
+from typing import Any, NamedTuple
+
+from ragfs_python import _Tree
+
+
+class TreeOptions(NamedTuple):
+    """The arguments of _Tree. An empty text means that the option was not given."""
+
+    root: str
+    config: str
+    cache: str
+    cache_dir: str
+    cache_size: str
+    exclusive: bool | None
+    durability: str
+    timeout: float
+    bypass_cache: bool
+
+
+_shared: weakref.WeakValueDictionary[TreeOptions, _Tree] = weakref.WeakValueDictionary()
+_opened: weakref.WeakSet[_Tree] = weakref.WeakSet()
+
+
+def with_absolute_paths(options: dict[str, Any]) -> dict[str, Any]:
+    """Returns options that name the same tree in every working directory, for the instance cache and for pickles."""
+    options = dict(options)
+    if options.get("root") is None and options.get("config") is None:
+        options["config"] = _Tree.default_config() or None
+    for name in ("root", "config", "cache_dir"):
+        if options.get(name) is None:
+            continue
+        text = os.fsdecode(options[name])
+        if not text:
+            raise ValueError(f"{name} is empty; give a path, or omit the option")
+        path = re.sub("^sqlite:(//)?", "", text) if name == "root" else text
+        scheme = text.removesuffix(path)
+        if path not in ("", "-", ":memory:") and "://" not in path:
+            path = os.path.expanduser(path)
+            path = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+        options[name] = scheme + path
+    return options
+
+
+def shared_tree(options: TreeOptions) -> _Tree:
+    if (tree := _shared.get(options)) is not None:
+        return tree
+    try:
+        tree = _Tree(*options)
+    except ValueError as error:
+        # The messages are those of the command, which spells the options differently.
+        options_of_command = r"(?<!\S)--(root|config|cache-dir|cache-size|cache|exclusive|durability)\b"
+        raise ValueError(re.sub(options_of_command, lambda name: name[1].replace("-", "_"), str(error))) from None
+    _opened.add(tree)
+    for warning in tree.warnings():
+        warnings.warn(warning, RuntimeWarning, stacklevel=2)
+    return _shared.setdefault(options, tree)
+
+
+def stop_sharing() -> None:
+    """Makes later file system objects open their trees again, with the current environment and configuration."""
+    _shared.clear()
+
+
+@atexit.register
+def _close_trees() -> None:
+    """Python may never destroy a tree, and its backups and its disk cache would then lack the last changes."""
+    for tree in list(_opened):
+        try:
+            tree.close()
+        except OSError as error:
+            warnings.warn(f"closing RAGFS: {error.strerror}", RuntimeWarning, stacklevel=1)

@@ -1,0 +1,64 @@
+"""The fsspec file system. The cases need the environment build/fsspec, so each test runs a file of them in a child."""
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
+from harness.support import build_package, installed_tool, run
+from harness.workers import worker_env
+
+pytestmark = pytest.mark.integration
+
+
+def run_cases(file: str, folder: Path, root: str = "") -> None:
+    """`root` is the URL below which each case gets its tree. By default, the trees are directories."""
+    options = ["-q", "-c", "/dev/null", "--noconftest", "-p", "no:cacheprovider", "--tb=short", "-W", "error"]
+    output = run(
+        [installed_tool("fsspec/bin/python3"), "-m", "pytest", *options, f"--basetemp={folder / 'cases'}", file],
+        cwd=Path(__file__).parent,
+        env=worker_env() | {"RAGFS_TEST_ROOT": root},
+        timeout=900,
+    )
+    assert re.search(r"^\d+ passed in ", output, re.MULTILINE), output  # none was skipped
+
+
+@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py"])
+def test_on_a_disk(tmp_path, file):
+    run_cases(file, tmp_path)
+
+
+@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py"])
+def test_on_s3(tmp_path, s3_root, file):
+    run_cases(file, tmp_path, s3_root)
+
+
+def test_options_processes_and_libraries(tmp_path):
+    run_cases("program_cases.py", tmp_path)
+
+
+def test_requests_and_failures_of_s3(tmp_path, minio, s3_root):
+    run_cases("request_cases.py", tmp_path, s3_root)
+
+
+FIND_PROTOCOL = """
+import fsspec, sys, upath
+fsspec.filesystem("ragfs", root=sys.argv[1]).pipe("/a", b"text")
+path = upath.UPath("ragfs:///a", root=sys.argv[1])
+print(type(path).__name__, path.read_text())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.wheel
+def test_wheel_registers_the_protocol(tmp_path):
+    programs = tmp_path / "venv/bin"
+    run([sys.executable, "-I", "-m", "venv", programs.parent])
+    run([programs / "pip", "install", "--disable-pip-version-check", "--no-index", build_package("wheel", tmp_path)])
+    run([programs / "python3", "-I", "-c", "import ragfs_python"])  # fsspec is optional
+    [site] = programs.parent.glob("lib/python3*/site-packages")
+    assert (site / "ragfs_fsspec/py.typed").exists()
+    python = installed_tool("fsspec/bin/python3")
+    assert run([python, "-W", "error", "-c", FIND_PROTOCOL, tmp_path], env={"PYTHONPATH": site}) == "RagfsPath text\n"

@@ -1,0 +1,229 @@
+"""The options of the file system, its use from several threads and processes, and the libraries on top of it."""
+
+import errno
+import json
+import multiprocessing
+import os
+import pickle
+import resource
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import fsspec
+import pandas
+import pytest
+import ragfs_python
+from case_fixtures import fs, in_process, root  # noqa: F401 (fixtures)
+from upath import UPath
+
+from harness.command import succeeds, try_ragfs
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import read_tree
+
+
+def ragfs_fs(**options):
+    return fsspec.filesystem("ragfs", **options)
+
+
+def test_pandas(root):
+    frame = pandas.DataFrame({"name": ["a", "记忆"], "size": [1, 2]})
+    for url in ("ragfs:///data.csv", "ragfs:///new/data.csv.gz"):
+        frame.to_csv(url, index=False, storage_options={"root": root})
+        assert pandas.read_csv(url, storage_options={"root": root}).equals(frame)
+    assert Path(root, "data.csv").read_text() == "name,size\na,1\n记忆,2\n"
+
+
+def test_universal_pathlib(root):
+    notes = UPath("ragfs:///notes", root=root)
+    (notes / "2027").mkdir(parents=True)
+    (notes / "2027/a.md").write_text("text")
+    moved = (notes / "2027/a.md").rename(notes / "b.md")
+    assert (str(moved), moved.name, moved.parent, moved.read_text()) == ("ragfs:///notes/b.md", "b.md", notes, "text")
+    assert sorted(path.name for path in notes.iterdir()) == ["2027", "b.md"] and list(notes.rglob("*.md")) == [moved]
+    assert moved.stat().st_size == 4 and moved.stat().st_mtime == pytest.approx(
+        Path(root, "notes/b.md").stat().st_mtime
+    )
+    moved.touch()
+    assert moved.read_bytes() == b"text"
+    moved.unlink()
+    assert not moved.exists() and notes.is_dir()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"root": "missing"}, "root /.*/missing: No such file"),
+        ({"root": ""}, "root is empty"),
+        ({"root": "ftp://user:secret@host"}, r"^root ftp://\.\.\.: unknown scheme"),
+        ({"root": ".", "config": "ragfs.yaml"}, "use root or config, not both"),
+        ({"root": ".", "cache_dir": "inner"}, "cache_dir .* is inside the tree"),
+        ({"root": ".", "cache_size": "large"}, "cache_size must be a size"),
+        ({"root": ".", "cache_size": 5}, "cache_size 5 B is not allowed"),
+        ({"root": ".", "durability": "some"}, "durability must be"),
+        ({"root": ".", "exclusive": True}, "exclusive: no mount is in S3"),
+        ({"root": ".", "timeout": -1}, "timeout must be"),
+        ({"config": "missing.yaml"}, "missing.yaml"),
+        ({}, "no configuration found; use root"),
+    ],
+)
+def test_wrong_options(tmp_path, monkeypatch, options, message):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValueError, match=message):
+        ragfs_fs(**options)
+    assert not list(tmp_path.iterdir())
+
+
+def test_unknown_option(root):
+    with pytest.raises(TypeError, match="cache_directory"):
+        ragfs_fs(root=root, cache_directory="/tmp")
+
+
+@pytest.mark.parametrize("relative", [".", "sqlite:notes.db"])
+def test_a_relative_root_keeps_its_meaning_in_the_instance_cache_and_in_a_pickle(tmp_path, monkeypatch, relative):
+    pickles = {}
+    for name in ("a", "b"):
+        (tmp_path / name).mkdir()
+        monkeypatch.chdir(tmp_path / name)
+        assert ragfs_fs(root=relative) is ragfs_fs(root=relative)
+        ragfs_fs(root=relative).write_text("/name", name)
+        pickles[name] = pickle.dumps(ragfs_fs(root=relative))
+    ragfs_fs(root=relative).clear_instance_cache()
+    for name, data in pickles.items():
+        assert pickle.loads(data).read_text("/name") == name
+
+
+def test_the_default_configuration_and_moves_between_mounts(tmp_path, monkeypatch):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    mounts = [local_mount(tmp_path / name, f"/{name}") for name in "ab"]
+    write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))
+    monkeypatch.chdir(tmp_path)
+    fs = ragfs_fs()
+    fs.pipe({"/a/d/f": b"1", "/a/d/sub/g": b"2", "/a/h": b"3"})
+    fs.mkdir("/a/d/empty")
+    fs.mv("/a/d", "/b/e")
+    fs.mv("/a/h", "/b")
+    assert fs.ls("/", detail=False) == ["/a", "/b"] and not fs.exists("/c/d") and read_tree(tmp_path / "a") == {}
+    assert read_tree(tmp_path / "b") == {
+        "e": None,
+        "e/empty": None,
+        "e/f": b"1",
+        "e/sub": None,
+        "e/sub/g": b"2",
+        "h": b"3",
+    }
+
+
+def test_cache_dir_is_private(root, tmp_path):
+    fs = ragfs_fs(root=root, cache_dir=tmp_path / "cache", cache_size="64MiB")
+    fs.pipe("/a", b"x")
+    assert fs.cat("/a") == b"x" and (tmp_path / "cache").stat().st_mode & 0o777 == 0o700
+    assert list((tmp_path / "cache").iterdir())
+
+
+def test_symlinks_and_names_that_are_not_unicode(fs, root):
+    Path(root, os.fsdecode(b"\xff")).write_text("text")
+    Path(root, "link").symlink_to(os.fsdecode(b"\xff"))
+    Path(root, "cycle").symlink_to(".")
+    assert {info["name"]: info["type"] for info in fs.ls("/")} == {
+        "/cycle": "other",
+        "/link": "file",
+        "/\udcff": "file",
+    }
+    assert fs.cat("/", recursive=True) == {"/link": b"text", "/\udcff": b"text"} and len(list(fs.walk("/"))) == 1
+    fs.rm("/cycle", recursive=True)
+    assert fs.find("/") == ["/link", "/\udcff"]
+
+
+def append_line(fs, number: int) -> None:
+    with fs.open("/log", "a") as file:
+        print(number, file=file)
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_worker_processes(fs, method):
+    fs.pipe("/log", b"")
+    with multiprocessing.get_context(method).Pool(2) as pool:
+        pool.starmap(append_line, [(fs, number) for number in range(20)])
+    assert sorted(map(int, fs.cat("/log").split())) == list(range(20))
+
+
+def test_threads_share_one_tree(fs, root):
+    with ThreadPoolExecutor(4) as pool:
+        trees = set(pool.map(lambda _: ragfs_fs(root=root)._tree, range(8)))
+    assert trees == {fs._tree} and ragfs_fs(root=root, skip_instance_cache=True)._tree not in trees
+
+
+def test_a_full_temporary_directory_keeps_the_old_content(fs):
+    fs.pipe("/a", b"old")
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    file = fs.open("/a", "wb")
+    file.write(bytes(17 << 20))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (18 << 20, limits[1]))
+    try:
+        with pytest.raises(OSError):
+            file.write(bytes(2 << 20))
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    with pytest.raises(OSError, match="not stored"):
+        file.close()
+    assert fs.cat("/a") == b"old"
+
+
+def openviking_client(storage: Path, **sections):
+    storage.mkdir(parents=True, exist_ok=True)
+    client = ragfs_python.RAGFSBindingClient(config={"service_name": "test", **sections})
+    client.mount("localfs", "/local", {"local_dir": str(storage)})
+    return client
+
+
+def write_ov_conf(folder: Path, **sections) -> Path:
+    (folder / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(folder / "data")}, **sections}))
+    return folder / "ov.conf"
+
+
+@pytest.mark.parametrize("option", ["root", "config"])
+def test_openvikings_locks_hold_as_they_do_for_the_command(tmp_path, option):
+    client = openviking_client(tmp_path / "data/viking", pathlock={"provider": "filesystem"})
+    client.mkdir("/local/acme")
+    value, path = (
+        (tmp_path / "data/viking", "/acme/a") if option == "root" else (write_ov_conf(tmp_path), "/local/acme/a")
+    )
+    fs = ragfs_fs(**{option: value}, timeout=0.2)
+    lease = client.pathlock_acquire_tree(None, "/local/acme")
+    assert try_ragfs(f"--{option}", value, "--timeout", "0.2", "write", path, "x").returncode == 7
+    with pytest.raises(OSError) as raised:
+        fs.pipe(path, b"x")
+    assert raised.value.errno in (errno.EBUSY, errno.ETIMEDOUT) and client.ls("/local/acme") == []
+    client.pathlock_release(None, lease)
+    ragfs_fs(**{option: value}).pipe(path, b"x")
+    assert client.read("/local/acme/a") == b"x"
+
+
+def test_encrypted_storage_of_openviking(tmp_path):
+    key = bytes(range(32))
+    (tmp_path / "key").touch(0o600)
+    (tmp_path / "key").write_text(key.hex())
+    client = openviking_client(tmp_path / "data/viking", encryption={"root_key": key, "provider_type": 1})
+    config = write_ov_conf(tmp_path, encryption={"enabled": True, "local": {"key_file": str(tmp_path / "key")}})
+    fs, large = ragfs_fs(config=config), b"secret" * 100_000
+    fs.pipe("/local/acme/large", large)
+    for mode in "wa":
+        with fs.open("/local/acme/a.md", mode) as file:
+            file.write("secret")
+    assert client.read("/local/acme/a.md") == b"secretsecret"
+    assert succeeds("--config", config, "cat", "/local/acme/a.md") == "secretsecret"
+    with fs.open("/local/acme/large") as file:
+        assert file.seek(-6, os.SEEK_END) == len(large) - 6 and file.read() == b"secret"
+    assert fs.cat_file("/local/acme/large", -3) == b"ret" and fs.cat_file("/local/acme/large", 1, 3) == b"ec"
+    assert [info["size"] for info in fs.ls("/local/acme")] == [12, len(large)]
+    assert not any(b"secret" in (data or b"") for data in read_tree(tmp_path / "data").values())
+
+
+def test_the_backup_has_the_last_write_of_a_program(root, tmp_path):
+    (tmp_path / "backup").mkdir()
+    mount = local_mount(root, "/", backups=[{"name": "copy", "type": "localfs", "local_dir": str(tmp_path / "backup")}])
+    config = write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount]))
+    in_process(root, f"fsspec.filesystem('ragfs', config={str(config)!r}).pipe('/a', b'last')")
+    assert (tmp_path / "backup/a").read_bytes() == b"last"

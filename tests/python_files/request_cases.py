@@ -1,0 +1,67 @@
+"""The S3 requests of the file system, and what a program sees when they fail."""
+
+import os
+import threading
+
+import fsspec
+import pytest
+from case_fixtures import fs, root  # noqa: F401 (fixtures)
+
+from harness.s3_proxy import S3Proxy
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def behind(root, monkeypatch):
+    """Opens the tree with an empty cache, behind a proxy."""
+
+    def open_tree(proxy: S3Proxy, **options):
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
+        return fsspec.filesystem("ragfs", root=root, skip_instance_cache=True, **options)
+
+    return open_tree
+
+
+def test_a_part_of_a_large_file_costs_only_that_part(fs, behind):
+    fs.pipe("/large", bytes(40 * MIB) + b"needle" + bytes(8 * MIB))
+    sizes = []
+
+    def count(request, forward):
+        reply = forward(request)
+        sizes.append(len(reply[2]))
+        return reply
+
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"], count) as proxy, behind(proxy).open("/large") as file:
+        file.seek(40 * MIB)
+        assert file.read(6) == b"needle" and sum(sizes) < 4 * MIB
+
+
+def test_cat_requests_its_files_together(fs, behind):
+    files = {f"/batch/{number}": b"x" for number in range(4)}
+    fs.pipe(files)
+    together = threading.Barrier(len(files), timeout=15)
+
+    def wait_for_all(request, forward):
+        if request.method == "GET" and "/batch/" in request.path:
+            together.wait()
+        return forward(request)
+
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"], wait_for_all) as proxy:
+        assert behind(proxy).cat(list(files)) == files and not together.broken
+
+
+def test_a_failure_of_the_storage_is_never_taken_for_a_missing_file(fs, behind):
+    fs.pipe("/d/a", b"old")
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
+        denied, hanging = behind(proxy), behind(proxy, timeout=0.2)
+        with proxy.failing("deny"):
+            for call in (denied.exists, denied.isfile, denied.isdir, denied.cat, denied.find, denied.glob):
+                with pytest.raises(PermissionError):
+                    call("/d/a")
+            with pytest.raises(PermissionError), denied.open("/d/a", "w") as file:
+                file.write("new")
+        with proxy.failing("hang"), pytest.raises(TimeoutError):
+            hanging.exists("/d/a")
+        assert denied.cat("/d/a") == b"old"
+        del denied, hanging, file
