@@ -946,6 +946,38 @@ def grep(result: dict) -> list[str]:
     ]
 
 
+def fsspec(result: dict) -> list[str]:
+    labels = {
+        "cat": "`cat()` of 10 small files, one by one",
+        "open": "`open()` and `read()` of 10 small files",
+        "info": "`info()` of 10 files",
+        "batch": "one `cat()` of 100 small files",
+        "ls": "`ls()` of 100 files",
+        "glob": "`glob()` of 100 files in 10 directories",
+        "large": "all of a file of 8 MiB",
+        "part": "64 KiB of a file of 8 MiB",
+    }
+    names = {"ragfs": "RAGFS", "s3fs": "s3fs", "filecache": "`filecache`"}
+
+    def times(kind: str, title: str, column: str, key: str) -> str:
+        rows = [
+            [labels[name], *(row[f"{fs}_ms"] for fs in names), with_spread(row["speed"], row["spread"])]
+            for name, row in result[kind].items()
+        ]
+        return table([title, *names.values(), column], [*rows, ["geometric mean", "", "", "", cell(result, key)]])
+
+    writers = {"stale": "another process of RAGFS", "stale_outside": "a program without RAGFS"}
+    return [
+        f"Each S3 request takes {result['s3_latency_ms']} ms longer. Rounds: {result['rounds']}.",
+        times("cold", "first read, ms", "speed over s3fs", "cold_over_s3fs"),
+        times("warm", "repeated read, ms", "speed over the faster peer", "warm_over_best_peer"),
+        table(
+            [f"stale reads of {result['checked_reads']}, right after a write by", *names.values()],
+            ([label, *(result[key][fs] for fs in names)] for key, label in writers.items()),
+        ),
+    ]
+
+
 def large_tree(result: dict) -> list[str]:
     return [
         f"Files: {result['files']:,}. Cache: {result['cache_mib']} MiB. Upload: {result['upload_mib']:,} MiB. "
