@@ -282,10 +282,7 @@ ClientResult<void> ClientMounts::invalidate(std::string_view path) {
     }
     return found ? ClientResult<void>() : resolved;
   }
-  // Invalidate even if this client's cache is off: another client or process may cache the same files.
-  CacheManager* const cache = instance_.cache();
-  if (cache == nullptr) return {};  // only control backends are mounted
-  return to_client_result(cache->commands().invalidate(location.path), location, ClientOp::other);
+  return to_client_result(instance_.invalidate(location.path), location, ClientOp::other);
 }
 
 }  // namespace ragfs::openviking

@@ -294,6 +294,22 @@ std::vector<std::string> Instance::warnings() const {
 
 CacheReport Instance::cache_report() const { return cache() == nullptr ? CacheReport() : cache()->report(); }
 
+Result<void> Instance::invalidate(PathView path) const {
+  // The cause stays `unknown`, so that the backup keeps its old copies in the trash.
+  const Change change{.scope = ChangeScope::subtree};
+  const Result<Mount> container = table().mount_of(path);
+  for (const std::shared_ptr<Mirror>& mirror : mirrors()) {
+    const PathView mount = mirror->options().mount;
+    if (mount.is_within(path)) {
+      mirror->add_change(PathView(), change);
+    } else if (container && container->path.view() == mount) {
+      mirror->add_change(path.relative_to(mount), change);
+    }
+  }
+  // Invalidate even if this instance's cache is off, because another instance or process may cache the same files.
+  return cache() == nullptr ? Result<void>() : cache()->commands().invalidate(path);
+}
+
 std::vector<MountOperations> Instance::operations() const {
   std::vector<MountOperations> all;
   for (const Mount& mount : table().mounts()) all.push_back(operations_of(mount));

@@ -125,6 +125,9 @@ class Instance {
   // False if the cache is disabled, not yet opened, or closed. CacheManager::set_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
+  // Reports that another program has changed the subtree `path`: invalidates its cached copies in all processes, and
+  // queues it for the backups. Errors: those of CacheCommands::invalidate().
+  Result<void> invalidate(PathView path) const;
   // Returns nullptr unless ov.conf enables the cache of OpenViking's own module.
   UpstreamCache* upstream_cache() const { return upstream_cache_.get(); }
 
