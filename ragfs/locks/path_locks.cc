@@ -127,6 +127,11 @@ uint64_t PathLocks::refusals() const {
   return queue_refusals_ + (current == nullptr ? 0 : current->manager.report().conflicts_total);
 }
 
+std::vector<ListedLock> PathLocks::list() const {
+  State* const current = state_.load();
+  return current == nullptr ? std::vector<ListedLock>() : current->manager.list();
+}
+
 void PathLocks::shut_down() { std::unique_ptr<State>(state_.exchange(nullptr)).reset(); }
 
 }  // namespace ragfs

@@ -54,6 +54,8 @@ class PathLocks {
   // The waits for other owners, and the number of requests that failed because of one. These never wait either.
   LockWaitTotals waits() const;
   uint64_t refusals() const;
+  // Returns the locks of the lock sets of this process, also without waiting.
+  std::vector<ListedLock> list() const;
   // Returns the object that manages the lock files if pathlock.provider is `filesystem`, and otherwise nullptr.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 

@@ -89,6 +89,8 @@ class FileLockStore final : public LockStore {
   Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+  Result<std::vector<ListedLock>> list(const Context& ctx, PathView path,
+                                       const LockListingProgress& on_progress) override;
 
   // Keeps this object's locks valid while the directory that contains their lock files is removed or renamed.
   //

@@ -168,6 +168,8 @@ class LockManager {
   LockReport report();
   // Callers that retry try_acquire() time their own waits.
   LockWaitStats& wait_stats() { return wait_stats_; }
+  // Returns the locks of this process's lock sets. It omits lost ones, and those that single mutations take.
+  std::vector<ListedLock> list();
   // Whether a LockStore shares the locks with other processes. If so, a waiter must poll to notice their releases.
   bool has_store() const { return store_ != nullptr; }
 
@@ -198,6 +200,7 @@ class LockManager {
     // for a new holder, provided that its tokens alone exclude other owners. Another process may take over and release
     // such a lock set, after which its entries in held_ would cause false conflicts.
     bool in_table = true;
+    int64_t opened_ns = Clock::system().monotonic_ns();
 
     bool is_parked() const { return state == State::parked || state == State::adopting; }
     // Whether a thread is updating the tokens of this lock set. Only that thread may change `state`.

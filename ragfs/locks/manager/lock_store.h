@@ -17,6 +17,7 @@
 
 #include "ragfs/context.h"
 #include "ragfs/error.h"
+#include "ragfs/locks/manager/listed_lock.h"
 #include "ragfs/locks/manager/lock_request.h"
 
 namespace ragfs {
@@ -118,6 +119,11 @@ class LockStore {
   // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the tokens do not provide, such as a
   // tree lock where the token locks only the path.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
+
+  // Returns the tokens of all processes that are at or below `path`, and the tree locks above it, including stale ones.
+  // Changes nothing. Errors: timeout; those of the backend or of Redis.
+  virtual Result<std::vector<ListedLock>> list(const Context& ctx, PathView path,
+                                               const LockListingProgress& on_progress) = 0;
 
  private:
   std::atomic<uint64_t> last_grant_id_{0};

@@ -54,6 +54,8 @@ class RedisLockStore final : public LockStore {
   Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+  Result<std::vector<ListedLock>> list(const Context& ctx, PathView path,
+                                       const LockListingProgress& on_progress) override;
 
  private:
   struct Held {
