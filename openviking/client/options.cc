@@ -260,10 +260,8 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
 
 // Files are cached unless the user has written `enabled: false` or has set RAGFS_CACHE=off.
 ClientResult<void> decide_caching(Options& options) {
-  const char* const variable = ::getenv("RAGFS_CACHE");
-  const std::string setting = variable == nullptr || *variable == '\0' ? "on" : variable;
-  const std::optional<bool> is_on = parse_ov_boolean(setting);
-  if (!is_on) return bad_config(fmt::format("RAGFS_CACHE: \"{}\" is not allowed; on or off is expected", setting));
+  const Result<bool> is_on = is_module_cache_allowed();
+  if (!is_on) return bad_config(is_on.error().message);
   CacheConfig& cache = options.config.cache;
   cache.enabled = options.cache_enabled = *is_on && cache.enabled;
   const bool limited = cache.max_file_size_bytes != CacheConfig().max_file_size_bytes || !cache.bypass_prefixes.empty();

@@ -4,7 +4,9 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <cstring>
 
+#include "ragfs/base/secret_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
@@ -79,6 +81,15 @@ void append_markdown(const Section& section, const void* owner, const std::strin
   }
 }
 
+void hide_secret_values(std::vector<std::string>& environment) {
+  for (std::string& item : environment) {
+    const std::string name = item.substr(0, item.find('='));
+    const auto is_in_name = [&](const char* word) { return ::strcasestr(name.c_str(), word) != nullptr; };
+    const auto words = {"pass", "pwd", "secret", "token", "key", "auth", "credential"};
+    if (std::ranges::any_of(words, is_in_name) || url_has_credentials(item)) item = name + "=***";
+  }
+}
+
 }  // namespace
 
 std::string field_value_text(const Field& field, const void* owner) {
@@ -126,6 +137,12 @@ void visit_fields(const Section& section, const void* owner, const std::string& 
       visit(field_path, field, owner);
     }
   }
+}
+
+Config without_secrets(Config config) {
+  hide_secret_values(config.cache.mooncake.environment);
+  hide_secret_values(config.cache.yuanrong.environment);
+  return config;
 }
 
 std::string config_as_yaml(const Config& config) {

@@ -20,6 +20,9 @@ std::string field_value_text(const Field& field, const void* owner);
 using FieldVisitor = std::function<void(const std::string& path, const Field& field, const void* owner)>;
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit);
 
+// Hides the secrets in the NAME=VALUE items of the engines' environments. No other key holds a secret.
+Config without_secrets(Config config);
+
 // Returns the configuration as YAML that load_config() accepts. Omits the keys that have no effect in this
 // configuration, such as the section of another provider; see inapplicable_keys() in unused_keys.h.
 std::string config_as_yaml(const Config& config);

@@ -68,7 +68,10 @@ bool has_ov_queues_in_provider(const Config& config) {
 }
 
 std::optional<CacheConfig> ov_queue_provider(const Config& config) {
-  if (!has_ov_queues_in_provider(config)) return std::nullopt;
+  return has_ov_queues_in_provider(config) ? ov_provider(config) : std::nullopt;
+}
+
+std::optional<CacheConfig> ov_provider(const Config& config) {
   const auto text = read_config_text(config.source);
   if (!text) return std::nullopt;
   const Result<JsonDocument> conf = JsonDocument::parse(*text, config.source);

@@ -35,5 +35,7 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
 bool has_ov_queues_in_provider(const Config& config);
 // The settings of that provider, which `config` lacks if it holds only queues. Nothing if the file cannot be read.
 std::optional<CacheConfig> ov_queue_provider(const Config& config);
+// The same for any use of the provider; see OvSettings::runtime. `config` must come from an ov.conf.
+std::optional<CacheConfig> ov_provider(const Config& config);
 
 }  // namespace ragfs

@@ -1,6 +1,13 @@
 #include "ragfs/config/overlay.h"
 
+#include <fmt/format.h>
+
+#include <cstdlib>
+#include <utility>
+
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/scalars.h"
 
 namespace ragfs {
 namespace {
@@ -71,6 +78,41 @@ class CacheMerger {
 
 Result<Config> load_overlay(const std::string& file, const CacheConfig& openviking) {
   return load_config(file, MountsNeeded::no, [&](Config& config) { CacheMerger(config, openviking).run(); });
+}
+
+Result<std::optional<Config>> load_module_file(const Config& ov_conf) {
+  const char* const file = std::getenv("RAGFS_CONFIG");
+  if (file == nullptr || *file == '\0' || file == ov_conf.source) return std::nullopt;
+  Result<Config> overlay = load_overlay(file, ov_provider(ov_conf).value_or(ov_conf.cache));
+  if (!overlay) return fail(ErrorCode::config, "RAGFS_CONFIG: " + overlay.error().message);
+  if (!overlay->places.contains("storage.agfs.cache")) overlay->cache = ov_conf.cache;
+  return *std::move(overlay);
+}
+
+Result<Config> with_module_settings(Config ov_conf) {
+  RAGFS_ASSIGN_OR_RETURN(std::optional<Config> file, load_module_file(ov_conf));
+  RAGFS_ASSIGN_OR_RETURN(const bool may_cache, is_module_cache_allowed());
+  if (file) {
+    file->cache.coordination = ov_conf.cache.coordination;
+    // The locks stay in the Redis of ov.conf.
+    if (ov_conf.pathlock.provider == "cache" && file->cache.provider != "redis")
+      file->cache.redis = ov_conf.cache.redis;
+    ov_conf.cache = std::move(file->cache);
+    ov_conf.python = std::move(file->python);
+    if (!file->log.file.empty() || file->places.contains("log.level")) ov_conf.log.level = file->log.level;
+    file->log.level = ov_conf.log.level;
+    ov_conf.log = std::move(file->log);
+    if (!ov_conf.encryption.given()) ov_conf.encryption = std::move(file->encryption);
+  }
+  ov_conf.cache.enabled = ov_conf.cache.enabled && may_cache;
+  return ov_conf;
+}
+
+Result<bool> is_module_cache_allowed() {
+  const char* const setting = std::getenv("RAGFS_CACHE");
+  if (setting == nullptr || *setting == '\0') return true;
+  if (const std::optional<bool> is_on = parse_ov_boolean(setting)) return *is_on;
+  return fail(ErrorCode::config, fmt::format("RAGFS_CACHE: \"{}\" is not allowed; on or off is expected", setting));
 }
 
 }  // namespace ragfs

@@ -11,6 +11,7 @@
 // Thread safety: may be called from any thread.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "ragfs/config.h"
@@ -21,5 +22,16 @@ namespace ragfs {
 // `openviking` holds OpenViking's cache settings; its field `enabled` says whether OpenViking caches files.
 // Errors: config.
 Result<Config> load_overlay(const std::string& file, const CacheConfig& openviking);
+
+// Calls load_overlay() for RAGFS_CONFIG as the Python module of a server with `ov_conf` does. Returns nothing if the
+// variable is unset or names `ov_conf` itself. Errors: config.
+Result<std::optional<Config>> load_module_file(const Config& ov_conf);
+
+// Returns the settings of that server: `ov_conf`, changed by RAGFS_CONFIG and RAGFS_CACHE. It keeps the coordination of
+// `ov_conf`, which apply_tree_choice() has already merged. Errors: config.
+Result<Config> with_module_settings(Config ov_conf);
+
+// Returns false if RAGFS_CACHE turns the module's cache off. Errors: config.
+Result<bool> is_module_cache_allowed();
 
 }  // namespace ragfs

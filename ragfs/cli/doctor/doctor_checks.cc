@@ -316,22 +316,16 @@ Finding check_module(const std::string& ov_conf) {
 
 // Applies RAGFS_CONFIG to the cache, as the Python module does. Returns false if that file is invalid.
 bool apply_overlay(Config& config, std::vector<Finding>& findings) {
-  const char* const file = std::getenv("RAGFS_CONFIG");
-  if (file == nullptr || *file == '\0' || file == config.source) return true;
-  const Result<Config> overlay = load_overlay(file, config.cache);
-  if (!overlay) {
-    findings.push_back(failure_finding("RAGFS_CONFIG", overlay.error()));
+  const Result<std::optional<Config>> file = load_module_file(config);
+  if (file && !*file) return true;
+  Result<Config> merged = file ? with_module_settings(config) : std::unexpected(file.error());
+  if (!merged) {
+    findings.push_back(failure_finding("RAGFS_CONFIG", merged.error()));
     return false;
   }
-  findings.push_back({"RAGFS_CONFIG", fmt::format("{} is valid and takes precedence", file)});
-  for (const std::string& warning : overlay->warnings) findings.push_back(Finding::warning("RAGFS_CONFIG", warning));
-  CacheConfig cache = overlay->cache;
-  // The module still uses the Redis of ov.conf for its locks, and for the log unless the file names another server.
-  cache.coordination = config.cache.coordination;  // Session::load() has merged the two files
-  if (config.pathlock.provider == "cache" && !provider_descriptor(cache.provider).uses_redis_server) {
-    cache.redis = config.cache.redis;
-  }
-  config.cache = std::move(cache);
+  findings.push_back({"RAGFS_CONFIG", fmt::format("{} is valid and takes precedence", (*file)->source)});
+  for (const std::string& warning : (*file)->warnings) findings.push_back(Finding::warning("RAGFS_CONFIG", warning));
+  config.cache = std::move(merged->cache);
   return true;
 }
 

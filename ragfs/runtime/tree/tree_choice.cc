@@ -48,10 +48,9 @@ void choose_default_locks(Config& config) {
 // Takes the settings on which all users of a tree must agree from the module's file, because an ov.conf cannot hold
 // them. Its other cache settings describe the module's own memory and disks.
 Result<void> adopt_coordination_from_module(Config& config) {
-  const char* const file = std::getenv("RAGFS_CONFIG");
-  if (!config.is_ov_conf || file == nullptr || *file == '\0' || file == config.source) return {};
-  const Result<Config> overlay = load_overlay(file, config.cache);
-  if (!overlay) return fail(ErrorCode::config, "RAGFS_CONFIG: " + overlay.error().message);
+  if (!config.is_ov_conf) return {};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Config> overlay, load_module_file(config));
+  if (!overlay) return {};
   config.cache.shared = overlay->cache.shared;
   const RedisSection* server = overlay->cache.coordination_redis();
   if (server == nullptr) server = config.cache.coordination_redis();
