@@ -84,6 +84,8 @@ if(RAGFS_HAVE_SERVER)
   include(cmake/Console.cmake)
 endif()
 ragfs_library(cli "ragfs/cli;ragfs/cli/*" PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
+ragfs_embed_text(ragfs_cli deploy/alerts.yml ragfs/cli/commands/monitoring.h ragfs::cli::alert_rules_yaml)
+ragfs_embed_text(ragfs_cli deploy/dashboard.json ragfs/cli/commands/monitoring.h ragfs::cli::dashboard_json)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/commands/serve.cc ragfs/cli/admin/server_client.cc
                 DEPS ragfs_server PkgConfig::CURL)
 # This small library follows its user, because Ninja compiles in this order, and cli would run alone at the end.

@@ -46,7 +46,7 @@ def private_environment(monkeypatch):
         monkeypatch.setenv("TMPDIR", folder)
         monkeypatch.setenv("XDG_STATE_HOME", f"{folder}/state")
         monkeypatch.setenv("XDG_RUNTIME_DIR", folder)
-        for name in ("RAGFS_CONFIG", "RAGFS_SERVER", "RAGFS_TOKEN"):
+        for name in ("OPENVIKING_CONFIG_FILE", "RAGFS_CONFIG", "RAGFS_SERVER", "RAGFS_TOKEN"):
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setattr(tempfile, "tempdir", folder)
         yield

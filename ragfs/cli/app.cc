@@ -15,6 +15,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/mount/mount_command.h"
 #include "ragfs/cli/options/admin_options.h"
+#include "ragfs/cli/options/openviking_arguments.h"
 #include "ragfs/cli/options/storage_options.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -47,6 +48,8 @@ class CommandLine {
     app_.set_version_flag("--version", RAGFS_VERSION, "print the version and exit");
     app_.get_formatter()->column_width(32);
     app_.footer(
+        "A path in the tree may be a viking:// URI. If no tree is configured, commands that only read or have such a\n"
+        "URI use OpenViking's file: $OPENVIKING_CONFIG_FILE, ~/.openviking/ov.conf or /etc/openviking/ov.conf.\n"
         "exit codes: 0 success, 1 not found or no match, 2 usage, 3 configuration, 4 permission, 5 I/O,\n"
         "6 cache, 7 lock or timeout, 8 conflict, 9 unsupported. `ragfs COMMAND --help` shows examples.");
     add_global_options();
@@ -91,8 +94,11 @@ class CommandLine {
 
   void add_global_options() {
     GlobalOptions& options = session_.options();
-    app_.add_option("-c,--config", options.config_file, "configuration file")->type_name("FILE");
+    app_.add_option("-c,--config", options.config_file, "configuration file, or OpenViking's ov.conf")
+        ->type_name("FILE");
     add_root_options(app_, options);
+    app_.add_option("--account", options.account, "OpenViking's account for viking:// paths (default: default)")
+        ->type_name("NAME");
     app_.add_option("--server", options.server, "server for cache, disk, stats and doctor (default: $RAGFS_SERVER)")
         ->type_name("URL");
     app_.add_option("--token-file", options.token_file, "file with the token for --server (default: $RAGFS_TOKEN)")
@@ -115,12 +121,14 @@ class CommandLine {
 
   void add_list_commands() {
     auto* ls = add_command(app_, "ls", "list a directory, or show one file",
-                           "examples:\n  ragfs --root . ls\n  ragfs --root . ls -l /docs\n"
+                           "examples:\n  ragfs --root . ls\n  ragfs --root . ls -lh /docs\n"
+                           "  ragfs ls --account acme viking://resources\n"
                            "  ragfs --root . ls --json / | jq '.entries[].name'\n  ragfs --root . ls --agent /docs",
                            [this] { return run_ls(session_, ls_); });
     ls->add_option("PATH", ls_.path, "file or directory to list (default: /)");
     ls->add_flag("-l,--long", ls_.long_format, "show the mode, size and modification time");
-    ls->add_flag("--human", ls_.human, "with -l, print sizes like 1.5 MiB")->needs("--long");
+    ls->set_help_flag("--help", "Print this help message and exit");  // frees -h
+    ls->add_flag("-h,--human", ls_.human, "with -l, print sizes like 1.5 MiB")->needs("--long");
     ls->add_flag("--agent", ls_.agent, "show the .abstract.md of each subdirectory")->excludes("--long");
 
     auto* tree = add_command(app_, "tree", "list a directory recursively",
@@ -167,6 +175,7 @@ class CommandLine {
     grep->add_option("PATTERN", grep_.pattern, "regular expression, as in ripgrep")->required();
     grep->add_option("PATH", grep_.path, "file or directory to search (default: /)");
     grep->add_flag("-i,--ignore-case", grep_.ignore_case, "ignore case");
+    grep->add_flag("-F,--fixed-strings", grep_.fixed_strings, "treat each line of PATTERN as plain text");
     grep->add_flag("--hidden", grep_.hidden, "also search hidden files; .abstract.md and .overview.md always are");
     grep->add_flag("--no-ignore", grep_.no_ignore, "also search the paths that .gitignore and .ignore exclude");
     grep->add_flag("--flat", grep_.flat, "do not search subdirectories");
@@ -175,7 +184,9 @@ class CommandLine {
     grep->add_option("-C,--context", grep_.context, "lines of context before and after each match")
         ->type_name("N")
         ->excludes("--before", "--after");
-    grep->add_option("--limit", grep_.limit, "maximum number of matches")->type_name("N");
+    grep->add_flag("-l,--files-with-matches", grep_.files_with_matches, "print only the paths of the matching files")
+        ->excludes("--before", "--after", "--context");
+    grep->add_option("--limit", grep_.limit, "maximum number of matches, or with -l of files")->type_name("N");
     grep->add_option("-L,--levels", grep_.levels, "maximum depth")->type_name("N")->excludes("--flat");
     grep->add_option("--exclude", grep_.exclude, "skip this file or subtree")->type_name("PATH");
   }
@@ -245,7 +256,10 @@ class CommandLine {
                               [this] { return run_config_check(session_, check_file_); });
     check->add_option("FILE", check_file_, "configuration file (default: --config)");
     add_command(*config, "show", "print the configuration, including defaults",
-                "examples:\n  ragfs -c ragfs.yaml config show", [this] { return run_config_show(session_); });
+                "examples:\n  ragfs -c ragfs.yaml config show\n  RAGFS_CONFIG=ragfs.yaml ragfs -c ov.conf config show\n"
+                "For an ov.conf, it prints the settings of OpenViking's server, including those of RAGFS_CONFIG and\n"
+                "RAGFS_CACHE, and warns if a running server has other values.",
+                [this] { return run_config_show(session_); });
     add_command(*config, "schema", "print the JSON Schema of the configuration, for editors",
                 "examples:\n  ragfs config schema > ragfs.schema.json", [this] { return run_config_schema(session_); });
     add_command(*config, "keys", "print all keys as a table, as in docs/reference/config.md",
@@ -399,10 +413,10 @@ std::string ignored_global_option(const CLI::App& app) {
     return std::ranges::count(names, command) > 0;
   };
   if (app.count("--timeout") > 0 && is_one_of({"serve", "mount"})) return "--timeout";
-  if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats"})) return "--durability";
-  if (app.count("--exclusive") > 0 && is_one_of({"cache", "disk", "stats"})) return "--exclusive";
-  const bool supports_bypass =
-      !is_one_of({"serve", "mount", "tour", "cache", "disk", "stats", "config", "version", "completion"});
+  if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats", "locks"})) return "--durability";
+  if (app.count("--exclusive") > 0 && is_one_of({"cache", "disk", "stats", "locks"})) return "--exclusive";
+  const bool supports_bypass = !is_one_of(
+      {"serve", "mount", "tour", "cache", "disk", "stats", "locks", "monitoring", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
@@ -478,7 +492,8 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, option + " has no effect on this command");
   }
-  return line.action()();
+  const ExitCode code = apply_openviking_arguments(session, line.app());
+  return code == ExitCode::ok ? line.action()() : code;
 }
 
 std::vector<CommandDescription> describe_commands() {

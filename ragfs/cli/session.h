@@ -21,8 +21,9 @@
 namespace ragfs::cli {
 
 struct GlobalOptions : TreeChoice {
-  std::string server;      // the URL of a running `ragfs serve`
-  std::string token_file;  // contains the access token for `server`; "" = use $RAGFS_TOKEN
+  std::string account = "default";  // of viking:// paths
+  std::string server;               // the URL of a running `ragfs serve`
+  std::string token_file;           // contains the access token for `server`; "" = use $RAGFS_TOKEN
   bool json = false;
   bool no_color = false;
   double timeout_s = 0;  // 0 = none

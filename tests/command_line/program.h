@@ -44,6 +44,7 @@ struct RunOptions {
 namespace detail {
 
 inline void exec_program(const std::vector<std::string>& arguments, const RunOptions& options) {
+  ::unsetenv("OPENVIKING_CONFIG_FILE");
   ::unsetenv("RAGFS_CONFIG");
   ::unsetenv("RAGFS_SERVER");
   ::unsetenv("NO_COLOR");

@@ -313,7 +313,7 @@ def test_tokens_and_tls(tmp_path):
 def test_server_option_is_never_ignored(tmp_path):
     nobody = "http://127.0.0.1:1"
     for result, code, message in [
-        (try_ragfs("disk", "list"), USAGE, "no configuration found"),
+        (try_ragfs("disk", "list", env={"HOME": str(tmp_path)}), USAGE, "no configuration found"),
         (try_ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
         (try_ragfs("--root", tmp_path, "disk", "list", env={"RAGFS_SERVER": nobody}), 6, "ignoring RAGFS_SERVER"),
         (try_ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),

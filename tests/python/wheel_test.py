@@ -71,6 +71,8 @@ def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tm
         (server.folder / "ov.conf").write_text(json.dumps(server.settings))  # for doctor, before the first start
         doctor = [programs / "ragfs", "doctor", "--config", server.folder / "ov.conf"]
         assert re.search(rf"will load RAGFS \S+ from {re.escape(str(environment.module))}\n", run(doctor))
+        assert run([programs / "ragfs", "monitoring", "alerts"]) == (ROOT / "deploy/alerts.yml").read_text()
+        assert json.loads(run([programs / "ragfs", "monitoring", "dashboard"]))["panels"]
         server.start()
         server.call("POST", "content/write", {"uri": note, "content": "kept", "mode": "create", "wait": True})
         assert "mount /local: localfs" in run(doctor)

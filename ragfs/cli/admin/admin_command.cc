@@ -96,9 +96,13 @@ ExitCode run_offline(Session& session, const AdminCommand& command, const Target
   if (!admin) return session.console().report(command.name, admin.error());
   const CacheReport cache = (*admin)->instance().cache_report();
   // Without a cache, the operation itself says so.
-  if (cache.configured && !cache.outlives_process) return finder.report_none(command.name);
+  const bool lacks_process = cache.configured && !cache.outlives_process;
+  const bool updates_backups = command.operation == "cache/invalidate" && !(*admin)->instance().mirrors().empty();
+  if (lacks_process && !updates_backups) return finder.report_none(command.name);
   session.report_config_warnings(command.name);
-  if (cache.configured && !session.console().json()) {
+  if (lacks_process) {
+    session.console().warn(command.name, "no running process of this user serves the tree; updating only the backups");
+  } else if (cache.configured && !session.console().json()) {
     session.console().line(session.console().styled(Style::dim, "no process is running; using the stored cache:"));
   }
   return run_on_targets(session, command, {target_in_this_process(**admin)}, arguments);

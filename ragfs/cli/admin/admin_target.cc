@@ -180,16 +180,22 @@ Result<std::vector<AdminTarget>> TargetFinder::find() {
   return targets;
 }
 
-ExitCode TargetFinder::report_none(std::string_view command) const {
-  std::string hint = "start `ragfs serve` or OpenViking, run this command as the user who started it, or use --server";
+std::string describe_served_trees(const std::vector<ProcessRecord>& processes) {
+  std::string text;
   size_t listed = 0;
-  for (const ProcessRecord& process : others_) {
+  for (const ProcessRecord& process : processes) {
     for (const RecordedMount& mount : process.mounts) {
       if (mount.detail.empty() || mount.identity.empty() || listed++ >= kMaxListedMounts) continue;
-      hint += "\n  " + escape_for_terminal(fmt::format("process {} ({}) serves {}", process.pid, process.program,
+      text += "\n  " + escape_for_terminal(fmt::format("process {} ({}) serves {}", process.pid, process.program,
                                                        describe_storage(mount)));
     }
   }
+  return text;
+}
+
+ExitCode TargetFinder::report_none(std::string_view command) const {
+  std::string hint = "start `ragfs serve` or OpenViking, run this command as the user who started it, or use --server";
+  hint += describe_served_trees(others_);
   const std::string message =
       fmt::format("no running process serves {}, and this command needs one", session_.source());
   return session_.console().report(command, {ErrorCode::unavailable, message, ESRCH}, hint);

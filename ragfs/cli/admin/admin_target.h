@@ -41,6 +41,9 @@ struct AdminTarget {
 // Returns a target that calls `admin`, which must outlive it, in this process.
 AdminTarget target_in_this_process(const Admin& admin);
 
+// Returns a line for each tree that `processes` serve, for a hint. Each line starts with a line break.
+std::string describe_served_trees(const std::vector<ProcessRecord>& processes);
+
 class TargetFinder {
  public:
   // `session` must outlive this object.

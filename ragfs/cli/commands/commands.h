@@ -56,6 +56,8 @@ struct GrepCommandOptions {
   std::string pattern;
   std::string path = "/";
   bool ignore_case = false;
+  bool fixed_strings = false;
+  bool files_with_matches = false;
   bool flat = false;  // do not search subdirectories
   bool hidden = false;
   bool no_ignore = false;
@@ -168,6 +170,11 @@ ExitCode run_cache_verify(Session& session, const std::string& path);
 ExitCode run_cache_top(Session& session, const std::string& path, size_t limit);
 ExitCode run_cache_warm(Session& session, const std::string& path);
 ExitCode run_cache_purge(Session& session, const std::string& account);
+
+ExitCode run_locks(Session& session, const std::string& raw_path);
+
+ExitCode run_monitoring_alerts(Session& session);
+ExitCode run_monitoring_dashboard(Session& session);
 
 ExitCode run_disk_list(Session& session);
 ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s);

@@ -88,7 +88,7 @@ _ragfs() {{
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "${{COMP_WORDS[i]}}" in
       -c | --config | --root | --cache | --cache-size | --cache-dir | \
-        --timeout | --durability | --server | --token-file)
+        --timeout | --durability | --server | --token-file | --account)
         option="${{COMP_WORDS[i]}}" value="${{COMP_WORDS[i+1]}}"; ((i++))
         # bash splits a URL at these characters.
         while ((i + 1 < COMP_CWORD)) && [[ "${{COMP_WORDS[i]}}" == [:@=] || "${{COMP_WORDS[i+1]}}" == [:@=] ]]; do

@@ -2,22 +2,23 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cstring>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
-#include "ragfs/base/secret_text.h"
+#include "ragfs/cli/admin/admin_target.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/overlay.h"
 #include "ragfs/config/schema.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/setup/provider_descriptor.h"
 #include "ragfs/runtime/tree/url.h"
 #include "ragfs/server/http_server.h"
 
@@ -46,13 +47,41 @@ Result<void> check_server_credentials(Config& config) {
   return {};
 }
 
-// Hides the secrets in the NAME=VALUE items of an engine's environment.
-void hide_secret_values(std::vector<std::string>& environment) {
-  for (std::string& item : environment) {
-    const std::string name = item.substr(0, item.find('='));
-    const auto is_in_name = [&](const char* word) { return ::strcasestr(name.c_str(), word) != nullptr; };
-    const auto words = {"pass", "pwd", "secret", "token", "key", "auth", "credential"};
-    if (std::ranges::any_of(words, is_in_name) || url_has_credentials(item)) item = name + "=***";
+// Returns "KEY: VALUE" for each setting at or below `key` in which `running` differs from `shown`.
+std::vector<std::string> differing_settings(const std::string& key, const Json& shown, const Json& running) {
+  if (shown == running) return {};
+  if (!shown.is_object() || !running.is_object()) return {fmt::format("{}: {}", key, dump(running))};
+  std::vector<std::string> settings;
+  for (const auto& [name, value] : running.items()) {
+    const std::vector<std::string> inner =
+        differing_settings(key.empty() ? name : key + "." + name, shown.value(name, Json()), value);
+    settings.insert(settings.end(), inner.begin(), inner.end());
+  }
+  return settings;
+}
+
+// Warns of each setting in which a running module differs from `config`. That server was started with other files or
+// variables than this command, or the files have changed since.
+void compare_with_servers(Session& session, const Config& config) {
+  const Json shown = parse_json(config_as_json(config));
+  const bool caches_in_redis = provider_descriptor(config.cache.provider).uses_redis_server;
+  const auto is_comparable = [&](std::string_view setting) {
+    // The module gets its mounts and its log from OpenViking, and keeps the Redis settings of its locks elsewhere.
+    if (setting.starts_with("storage.agfs.cache.redis.")) return caches_in_redis;
+    if (setting.starts_with("storage.agfs.cache.coordination.redis")) return false;
+    return setting.starts_with("storage.agfs.cache.") || setting.starts_with("python.") ||
+           setting.starts_with("storage.agfs.pathlock.provider");
+  };
+  for (const AdminTarget& target : TargetFinder(session).find().value_or(std::vector<AdminTarget>())) {
+    if (target.program != "Python module") continue;
+    const Result<Json> running = target.call("config", Json::object(), session.context().deadline);
+    if (!running) {
+      session.console().warn("config show", "cannot compare with " + target.labelled(running.error()).message);
+      continue;
+    }
+    for (const std::string& setting : differing_settings("", shown, *running)) {
+      if (is_comparable(setting)) session.console().warn("config show", target.label() + " runs with " + setting);
+    }
   }
 }
 
@@ -99,13 +128,14 @@ ExitCode run_config_check(Session& session, const std::string& file) {
 }
 
 ExitCode run_config_show(Session& session) {
-  auto config = session.load();
-  if (!config) return session.console().report("config show", config.error());
-  hide_secret_values(config->cache.mooncake.environment);
-  hide_secret_values(config->cache.yuanrong.environment);
   Console& console = session.console();
-  console.out(console.json() ? config_as_json(*config)
-                             : escape_lines(escape_controls_in_json(config_as_yaml(*config))));
+  Result<Config> loaded = session.load();
+  if (loaded && loaded->is_ov_conf) loaded = with_module_settings(*std::move(loaded));
+  if (!loaded) return console.report("config show", loaded.error());
+  const Config config = without_secrets(*std::move(loaded));
+  console.out(console.json() ? config_as_json(config) : escape_lines(escape_controls_in_json(config_as_yaml(config))));
+  console.flush();
+  if (config.is_ov_conf) compare_with_servers(session, config);
   return ExitCode::ok;
 }
 

@@ -118,6 +118,9 @@ std::string cli_man_page() {
   out +=
       ".SH ENVIRONMENT\n.TP\n.B RAGFS_CONFIG\nThe configuration file, when \\-\\-config is not given.\n"
       "With an ov.conf, it is the Python module's file, which says how to coordinate with the servers.\n"
+      ".TP\n.B OPENVIKING_CONFIG_FILE\nOpenViking's ov.conf. If no tree is configured, it is used by the commands "
+      "that\n"
+      "only read or have a viking:// path. The default is ~/.openviking/ov.conf, then /etc/openviking/ov.conf.\n"
       ".TP\n.B RAGFS_SERVER\nThe URL of a running server, when \\-\\-server is not given.\n"
       ".TP\n.B RAGFS_TOKEN\nThe bearer token for that server, when \\-\\-token\\-file is not given.\n"
       ".TP\n.B SSL_CERT_FILE\nThe certificates to trust for that server, instead of the system's.\n"

@@ -99,13 +99,23 @@ ExitCode print_chunks(Session& session, Instance& instance, PathView path, const
   return ExitCode::ok;
 }
 
+// Returns a regular expression that matches any line of `text` literally, as `grep -F` does.
+std::string fixed_strings_pattern(std::string_view text) {
+  std::string pattern;
+  for (const char c : text) {
+    if (std::string_view("\\.+*?()|[]{}^$").contains(c)) pattern += '\\';
+    pattern += c == '\n' ? '|' : c;
+  }
+  return pattern;
+}
+
 Result<GrepOptions> grep_request(const GrepCommandOptions& options) {
   GrepOptions request;
-  request.pattern = options.pattern;
+  request.pattern = options.fixed_strings ? fixed_strings_pattern(options.pattern) : options.pattern;
   request.recursive = !options.flat;
   request.case_insensitive = options.ignore_case;
   request.filter = GrepFilter{.hidden = options.hidden, .no_ignore = options.no_ignore};
-  request.node_limit = options.limit;
+  if (!options.files_with_matches) request.node_limit = options.limit;
   request.level_limit = options.levels;
   request.before_context = std::max(options.before, options.context);
   request.after_context = std::max(options.after, options.context);
@@ -127,19 +137,30 @@ Json grep_match_json(PathView path, const GrepOptions& request, GrepMatch&& matc
   return item;
 }
 
-// Searches `path`, and prints each match as it is found.
-ExitCode print_matches(Session& session, FileSystem& fs, const Context& context, PathView path, GrepOptions request) {
+// Searches `path`, and prints each match as it is found. With -l, only the first match of each file counts.
+ExitCode print_matches(Session& session, FileSystem& fs, const Context& context, PathView path,
+                       const GrepCommandOptions& options, GrepOptions request) {
   Console& console = session.console();
   ExitCode unreadable_code = ExitCode::ok;
   request.on_unreadable = report_skipped(session, "grep", unreadable_code);
   MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
   Json first = json_with_name("path", path.text());
-  add_name(first, "pattern", request.pattern);
-  JsonListPrinter matches(console, std::move(first), "matches");
+  add_name(first, "pattern", options.pattern);
+  JsonListPrinter matches(console, std::move(first), options.files_with_matches ? "files" : "matches");
 
   uint64_t count = 0;
   bool is_in_time = true;
-  Result<void> result = fs.grep(context, path, request, [&](GrepMatch&& match) {
+  std::string last_file;
+  const GrepSink print_file = [&](GrepMatch&& match) {
+    if (count == options.limit) return false;
+    if (match.file == last_file) return true;  // the matches of a file arrive together
+    last_file = std::move(match.file);
+    const std::string file = absolute_match_path(path, last_file);
+    if (console.json()) is_in_time = matches.add(json_with_name("path", file), context.deadline);
+    if (!console.json()) console.line(console.styled(Style::match, console.name(file)));
+    return ++count != options.limit && is_in_time && !console.out_closed();
+  };
+  const GrepSink print_match = [&](GrepMatch&& match) {
     ++count;
     if (!console.json()) {
       printer.print(std::move(match));
@@ -147,11 +168,12 @@ ExitCode print_matches(Session& session, FileSystem& fs, const Context& context,
     }
     is_in_time = matches.add(grep_match_json(path, request, std::move(match)), context.deadline);
     return is_in_time && !console.out_closed();
-  });
+  };
+  Result<void> result = fs.grep(context, path, request, options.files_with_matches ? print_file : print_match);
   if (!is_in_time) result = fail(ErrorCode::timeout, "the matches were not printed in time; raise --timeout");
   if (!result) return report_path_error(session, "grep", path, result.error());
 
-  const bool is_at_limit = count == request.node_limit;
+  const bool is_at_limit = count == options.limit;
   if (console.json()) {
     matches.finish({{"count", count}, {"more", is_at_limit}});
   } else if (is_at_limit) {
@@ -211,7 +233,7 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
   return with_path(session, "grep", options.path, [&](Instance& instance, const Context& context, PathView path) {
     Result<GrepOptions> request = grep_request(options);
     if (!request) return session.console().report("grep", request.error());
-    return print_matches(session, instance.fs(), context, path, *std::move(request));
+    return print_matches(session, instance.fs(), context, path, options, *std::move(request));
   });
 }
 

@@ -72,7 +72,9 @@ void add_cache_commands(CLI::App& app, Session& session, const AddSubcommand& ad
       "examples:\n  ragfs --root . cache flush\nRun this after restoring a backup.",
       [&session] { return run_cache_flush(session); });
   auto* invalidate =
-      add(cache, "invalidate", "invalidate a file or subtree", "examples:\n  ragfs --root . cache invalidate /docs",
+      add(cache, "invalidate", "invalidate a file or subtree, and update its backups",
+          "examples:\n  ragfs --root . cache invalidate /docs\n  ragfs cache invalidate viking://resources/a.md\n"
+          "Run this after another program has changed the storage. The backups' old copies go to their trash.",
           [&session, values] { return run_cache_invalidate(session, values->path); });
   invalidate->add_option("PATH", values->path, "file or directory to invalidate")
       ->required()
@@ -122,6 +124,7 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
   auto* restore = add(backup, "restore", "bring back missing files from a backup or its trash",
                       "examples:\n  ragfs -c ragfs.yaml backup restore /docs --dry-run\n"
                       "  ragfs -c ragfs.yaml backup restore / --no-trash\n"
+                      "  ragfs backup restore viking://resources/a.md --account acme\n"
                       "The trash also has the files that were removed on purpose.\n"
                       "exit code 1: the restore is incomplete, or needs --accept-lost-acls",
                       [&session, options] { return run_backup_restore(session, *options); });
@@ -165,6 +168,28 @@ void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& a
   add_backup_empty_trash(backup, session, add);
 }
 
+void add_locks_command(CLI::App& app, Session& session, const AddSubcommand& add) {
+  const auto path = std::make_shared<std::string>("/");
+  auto* locks =
+      add(app, "locks", "list the path locks, for example to explain OpenViking's status 409",
+          "examples:\n  ragfs locks viking://resources/book\n  ragfs -c ragfs.yaml locks --json\n"
+          "It shows the locks at and below PATH and the tree locks above it, and changes nothing. A tree lock\n"
+          "also covers all paths below it. A stale lock has lost its holder, and blocks nobody. Unless the\n"
+          "holder runs on this host, AGE is only the time since the lock's last renewal.",
+          [&session, path] { return run_locks(session, *path); });
+  locks->add_option("PATH", *path, "file or subtree (default: /)")->check(check_path_given, "");
+}
+
+void add_monitoring_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
+  CLI::App& monitoring = *app.add_subcommand("monitoring", "print the alert rules and the dashboard");
+  monitoring.require_subcommand(1);
+  add(monitoring, "alerts", "print the alert rules for Prometheus",
+      "examples:\n  ragfs monitoring alerts > ragfs-alerts.yml", [&session] { return run_monitoring_alerts(session); });
+  add(monitoring, "dashboard", "print the dashboard for Grafana",
+      "examples:\n  ragfs monitoring dashboard > ragfs-dashboard.json",
+      [&session] { return run_monitoring_dashboard(session); });
+}
+
 }  // namespace
 
 void add_admin_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
@@ -178,9 +203,11 @@ void add_admin_commands(CLI::App& app, Session& session, const AddSubcommand& ad
       ->type_name("SECONDS")
       ->check(CLI::Range(0.1, 3600.0).description(""))
       ->needs("--watch");
+  add_locks_command(app, session, add);
   add_cache_commands(app, session, add);
   add_disk_commands(app, session, add);
   add_backup_commands(app, session, add);
+  add_monitoring_commands(app, session, add);
 }
 
 Result<void> check_target_options(Session& session, const CLI::App& app) {
@@ -203,7 +230,7 @@ Result<void> check_target_options(Session& session, const CLI::App& app) {
   if (app.count("--token-file") > 0) return reject("--token-file has no effect without --server");
   const char* const variable = std::getenv("RAGFS_SERVER");
   if (variable == nullptr || *variable == '\0' || session.in_shell() ||
-      is_one_of({"serve", "mount", "config", "version", "completion", "complete-paths", "page"})) {
+      is_one_of({"serve", "mount", "config", "monitoring", "version", "completion", "complete-paths", "page"})) {
     return {};
   }
   const std::string unsupported = fmt::format("`{}` does not support RAGFS_SERVER", command);

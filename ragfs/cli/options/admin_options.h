@@ -1,4 +1,4 @@
-// The command-line syntax of the operator's commands: `backup`, `cache`, `disk` and `stats`.
+// The command-line syntax of the operator's commands: `backup`, `cache`, `disk`, `locks`, `monitoring` and `stats`.
 // Thread safety: not synchronized.
 #pragma once
 

@@ -7,6 +7,8 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/config/field_text.h"
+#include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/admin/admin_reports.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/health/health_monitor.h"
@@ -76,6 +78,18 @@ Result<Json> admin_health(const AdminCall& call) {
 
 Result<Json> admin_stats(const AdminCall& call) { return cache_stats_json(call.instance, call.details); }
 
+Result<Json> admin_locks(const AdminCall& call) {
+  Json list = Json::array();
+  for (const ListedLock& lock : call.instance.locks().list()) {
+    list.push_back({{"path", lock.path}, {"tree", lock.tree}, {"owner", lock.owner}, {"held_ms", *lock.held_ms}});
+  }
+  return Json{{"locks", std::move(list)}};
+}
+
+Result<Json> admin_config(const AdminCall& call) {
+  return parse_json(config_as_json(without_secrets(call.instance.config())));
+}
+
 Result<Json> admin_on(const AdminCall& call) {
   call.cache().set_on(true);
   return Json{{"message", "cache is on"}};
@@ -101,7 +115,7 @@ Result<Json> admin_invalidate(const AdminCall& call) {
   if (!call.instance.table().mount_of(path) && call.instance.table().mounts_below(path).empty()) {
     return fail(ErrorCode::mount_point_not_found, fmt::format("{} is not in any mount", path.text()));
   }
-  RAGFS_RETURN_IF_ERROR(call.cache().commands().invalidate(path));
+  RAGFS_RETURN_IF_ERROR(call.instance.invalidate(path));
   // A missing path is no error, because another program may have removed it.
   const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kLookupTimeoutMs)),
                        .bypass = {.cache = true}};
@@ -248,6 +262,8 @@ struct AdminOperation {
 
 constexpr AdminOperation kAdminOperations[] = {
     {"health", AdminKind::report, admin_health},
+    {"locks", AdminKind::report, admin_locks},
+    {"config", AdminKind::report, admin_config},
     {"cache/stats", AdminKind::report, admin_stats},
     {"cache/top", AdminKind::query, admin_top},
     {"cache/on", AdminKind::cache_command, admin_on},
@@ -295,7 +311,8 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
                 fmt::format("unknown operation {}; use the same version of RAGFS as the process", operation));
   }
   const CacheManager* const cache = instance_.cache();
-  if (found->kind != AdminKind::report && (cache == nullptr || !cache->configured())) {
+  const bool updates_backups = found->run == admin_invalidate && !instance_.mirrors().empty();
+  if (found->kind != AdminKind::report && !updates_backups && (cache == nullptr || !cache->configured())) {
     return fail(ErrorCode::not_supported, "no cache is configured");
   }
   if (found->kind == AdminKind::cache_command && instance_.cache_report().availability == "off") {

@@ -3,6 +3,7 @@
 // The HTTP routes, the control socket and `ragfs shell` all call it. An operation has the name of its route below
 // /api/v1, such as "cache/flush", and server/openapi.yaml describes its arguments and its result. The exception is
 // "health", which probes the components now and returns only {"components": [...]}.
+// Two operations have no route: "locks" lists the lock sets of this process, and "config" its settings at the start.
 // Not for: authorization, which is the caller's task.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

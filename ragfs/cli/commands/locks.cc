@@ -1,0 +1,227 @@
+// The `locks` command. It reads the lock files or Redis, and asks the local processes which of those locks they hold.
+// It opens no Instance, which would write to the storage and would need the encryption key.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/cli/admin/admin_command.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/options/viking_uri.h"
+#include "ragfs/cli/output/progress.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/cli/stop_signals.h"
+#include "ragfs/locks/manager/local_lock_storage.h"
+#include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/path_locks.h"
+#include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/storage_profile.h"
+
+namespace ragfs::cli {
+namespace {
+
+struct LockRow {
+  ListedLock lock;
+  int64_t pid = 0;  // of the holder, if it is a local process
+
+  // A lower bound, because a token shows only its last renewal, and a handoff starts a new lock set.
+  int64_t age_ms() const { return std::max(lock.held_ms.value_or(0), lock.since_renewal_ms.value_or(0)); }
+  std::string_view kind() const { return lock.tree ? "tree" : "exact"; }
+  std::string_view state() const { return lock.is_stale ? "stale" : "held"; }
+};
+
+// Has one row for each path and owner, although a lock may have two files and belong to several lock sets.
+class LockRows {
+ public:
+  using Rows = std::map<std::pair<std::string, std::string>, LockRow>;
+
+  // Add the locks of the processes first, because they reveal the names that lock files have simplified.
+  void add_held(const ListedLock& lock, std::string_view path_in_process, int64_t pid) {
+    paths_by_sidecar_[name_of(sidecar_lock_path(path_in_process))] = lock.path;
+    LockRow& row = rows_.try_emplace({lock.path, lock.owner}, LockRow{lock, pid}).first->second;
+    row.lock.tree = row.lock.tree || lock.tree;
+    row.lock.held_ms = std::max(row.lock.held_ms, lock.held_ms);
+  }
+
+  void add_stored(ListedLock lock) {
+    if (const auto known = paths_by_sidecar_.find(name_of(lock.file)); known != paths_by_sidecar_.end()) {
+      lock.path = known->second;
+      lock.is_path_exact = true;
+    }
+    LockRow& row = rows_[{lock.is_path_exact ? lock.path : lock.file, lock.owner}];
+    lock.held_ms = row.lock.held_ms;
+    row.lock = std::move(lock);
+  }
+
+  const Rows& rows() const { return rows_; }
+
+ private:
+  static std::string name_of(const std::string& file) { return file.substr(file.rfind('/') + 1); }
+
+  Rows rows_;
+  std::map<std::string, std::string> paths_by_sidecar_;  // the name of a sidecar includes a hash of the whole path
+};
+
+Result<void> add_locks_of(const AdminTarget& target, PathView path, Deadline deadline, LockRows& rows) try {
+  RAGFS_ASSIGN_OR_RETURN(const Json reply, target.call("locks", Json::object(), deadline));
+  for (const Json& item : reply.at("locks")) {
+    const Result<Path> remote = Path::parse(item.at("path").get<std::string>());
+    const std::optional<Path> own = remote ? target.paths.from_remote(*remote) : std::nullopt;
+    if (!own) continue;
+    const ListedLock lock{.path = own->text(),
+                          .tree = item.at("tree").get<bool>(),
+                          .owner = item.at("owner").get<std::string>(),
+                          .held_ms = item.at("held_ms").get<int64_t>()};
+    if (lock.concerns(path)) rows.add_held(lock, remote->text(), target.pid);
+  }
+  return {};
+} catch (const Json::exception& error) {
+  return std::unexpected(unexpected_result(error));
+}
+
+// Returns the backends of the mounts that can have lock files.
+Result<std::shared_ptr<MountTable>> open_lock_storage(const Config& config) {
+  auto table = std::make_shared<MountTable>();
+  for (MountConfig mount : config.mounts) {
+    if (!may_be_shared(mount) || !has_persistent_files(mount)) continue;
+    RAGFS_RETURN_IF_ERROR(resolve_null_prefix(mount));
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> backend, open_backend(mount, config.cache));
+    const LocalRoot* const root = backend->services().local_root;
+    const std::shared_ptr<FileSystem> files =
+        root == nullptr ? std::make_shared<BackendFileSystem>(backend)
+                        : std::make_shared<LocalLockStorage>(backend, root->fd(), [root] { return root->changes(); });
+    RAGFS_ASSIGN_OR_RETURN(const Path path, Path::parse(mount.path));
+    RAGFS_RETURN_IF_ERROR(table->mount(path, files));
+  }
+  return table;
+}
+
+Result<std::unique_ptr<LockStore>> open_lock_store(const Config& config) {
+  std::shared_ptr<MountTable> storage;
+  std::shared_ptr<redis::RedisClient> redis;
+  if (config.pathlock.provider == "cache") {
+    RAGFS_ASSIGN_OR_RETURN(redis, open_shared_redis_client(config.cache));
+  } else {
+    RAGFS_ASSIGN_OR_RETURN(storage, open_lock_storage(config));
+  }
+  return path_locks_config(config, storage, storage, redis).make_store();
+}
+
+Result<void> add_stored_locks(Session& session, Config config, PathView path, LockRows& rows) {
+  const Context ctx = session.context();
+  // The names of lock files depend on the locked path, so OpenViking's storage must be mounted where OpenViking has it.
+  Path prefix;
+  if (!session.options().root.empty() && find_openviking_mount(config, ctx)) {
+    prefix = Path(PathView::from_normal(kOpenVikingMountPath));
+    config.mounts.front().path = prefix.text();
+  }
+  const auto own_path = [&](const std::string& stored) {
+    return stored.empty() ? stored : std::string(PathView::from_normal(stored).relative_to(prefix).text());
+  };
+  RAGFS_ASSIGN_OR_RETURN(const Path stored_path, Path::concat(prefix, path));
+  RAGFS_ASSIGN_OR_RETURN(const std::unique_ptr<LockStore> store, open_lock_store(config));
+  const StopSignals signals;  // so that the progress line is erased
+  Progress progress(session.console(), "searching", /*total=*/0);
+  RAGFS_ASSIGN_OR_RETURN(auto locks, store->list(ctx, stored_path, [&] { progress.advance(1, /*bytes=*/0); }));
+  for (ListedLock& lock : locks) {
+    lock.path = own_path(lock.path);
+    lock.file = own_path(lock.file);
+    rows.add_stored(std::move(lock));
+  }
+  return {};
+}
+
+// Returns which locks the command cannot see, or "".
+std::string describe_unseen_locks(Session& session, const Config& config, size_t processes) {
+  const std::string asked = session.in_shell() ? "this shell" : format_quantity(processes, "process", "processes");
+  if (!session.options().root.empty()) {
+    return fmt::format(
+        "these are the lock files, and the locks of {} of this user on this host; --config also finds "
+        "locks in Redis",
+        asked);
+  }
+  if (config.pathlock.provider != "memory") return "";
+  return fmt::format(
+      "path locks are only in the memory of each process; asked {} of this user on this host, which "
+      "cannot show the brief locks of single writes",
+      asked);
+}
+
+Json lock_json(const LockRow& row) {
+  Json item = json_with_name("path", row.lock.path);
+  item["is_path_exact"] = row.lock.is_path_exact;
+  item["kind"] = row.kind();
+  item["state"] = row.state();
+  item["owner"] = row.lock.owner;
+  item["age_ms"] = row.age_ms();
+  if (row.lock.since_renewal_ms) item["since_renewal_ms"] = *row.lock.since_renewal_ms;
+  if (row.pid != 0) item["pid"] = row.pid;
+  if (!row.lock.file.empty()) add_name(item, "file", row.lock.file);
+  return item;
+}
+
+void print_lock_table(Console& console, const LockRows& rows) {
+  const auto print = [&](auto... columns) {
+    console.line(fmt::format("{:5}  {:5}  {:>9}  {:>7}  {:36}  {}", columns...));
+  };
+  print("KIND", "STATE", "AGE", "PROCESS", "OWNER", "PATH");
+  for (const auto& [key, row] : rows.rows()) {
+    print(row.kind(), row.state(), fmt::format("{}{} s", row.lock.held_ms ? "" : ">= ", row.age_ms() / 1000),
+          row.pid == 0 ? "-" : std::to_string(row.pid), row.lock.owner.empty() ? "-" : console.name(row.lock.owner),
+          console.name(row.lock.path) + (row.lock.is_path_exact ? "" : " (name simplified)"));
+  }
+}
+
+}  // namespace
+
+ExitCode run_locks(Session& session, const std::string& raw_path) {
+  Console& console = session.console();
+  const Result<Path> path = Path::parse(raw_path);
+  if (!path) return console.report("locks", path.error());
+  Result<Config> config = session.load();
+  if (!config) return console.report("locks", config.error());
+  const auto overlaps = [&](const MountConfig& mount) {
+    const Result<Path> root = Path::parse(mount.path);
+    return root && (path->view().is_within(*root) || root->view().is_within(*path));
+  };
+  if (std::ranges::none_of(config->mounts, overlaps)) {
+    return console.report("locks", ErrorCode::mount_point_not_found, path->text() + " is not in any mount");
+  }
+  // --root does not say where the locks are, and OpenViking's default is lock files.
+  if (!session.options().root.empty()) config->pathlock.provider = "filesystem";
+  const bool is_stored = config->pathlock.provider != "memory";
+  const Result<std::vector<AdminTarget>> targets = TargetFinder(session).find();
+  if (!targets) return console.report("locks", targets.error());
+
+  LockRows rows;
+  ExitCode code = ExitCode::ok;
+  for (const AdminTarget& target : *targets) {
+    const Result<void> added = add_locks_of(target, *path, session.context().deadline, rows);
+    if (!added && is_stored) console.warn("locks", target.labelled(added.error()).message);
+    if (!added && !is_stored) code = first_failure(code, console.report("locks", target.labelled(added.error()), ""));
+  }
+  if (const Result<void> added = is_stored ? add_stored_locks(session, *config, *path, rows) : Result<void>(); !added) {
+    return console.report("locks", added.error());
+  }
+
+  const std::string note = describe_unseen_locks(session, *config, targets->size());
+  if (console.json()) {
+    Json json = json_with_name("path", path->text());
+    json["provider"] = config->pathlock.provider;
+    json["note"] = note;
+    json["locks"] = Json::array();
+    for (const auto& [key, row] : rows.rows()) json["locks"].push_back(lock_json(row));
+    console.print_json(std::move(json));
+    return code;
+  }
+  if (rows.rows().empty()) console.line("found no lock that affects " + console.name(path->text()));
+  if (!rows.rows().empty()) print_lock_table(console, rows);
+  if (!note.empty()) console.line(console.styled(Style::dim, note));
+  return code;
+}
+
+}  // namespace ragfs::cli
