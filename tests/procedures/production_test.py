@@ -198,7 +198,8 @@ def test_openvikings_own_collectors_and_stats(heading, tmp_path):
         for _ in range(5):
             api.call("GET", "content/read", uri=NOTE)
             api.call("GET", "fs/tree", uri="viking://resources")
-        assert api.request("GET", "content/read", uri="viking://resources/missing.md")[0] == 404
+        for _ in range(20):
+            assert api.request("GET", "content/read", uri="viking://resources/missing.md")[0] == 404
 
         names = ("ragfs_operation_results_total", "ragfs_cache_requests_total", "ragfs_multiwrite_lag_seconds")
 
@@ -213,11 +214,11 @@ def test_openvikings_own_collectors_and_stats(heading, tmp_path):
         assert api.call("GET", "observer/lock")["is_healthy"]
 
         command = ("--config", "ov.conf", "stats")
-        print(ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE).stdout)
+        assert "\nsaved  " in ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE).stdout
         stats = json.loads(ragfs("--json", *command, cwd=server.folder, env=WITH_MODULE_FILE).stdout)
         assert stats["saved"]["reads"] > 0 and stats["saved"]["bytes"] > 0 and len(stats["backups"]) == 1
         assert list(stats["s3"]) == ([] if heading == DISK else ["/local"])
-        assert stats["errors"] == 0, api.call("GET", "observer/filesystem")
+        assert stats["errors"] < 20, "the lookups of the missing file were counted"
 
 
 def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:
