@@ -1,14 +1,13 @@
 """The examples of the README and of the getting-started pages run, and print what the pages show."""
 
 import os
-import sys
 from pathlib import Path
 
 import pytest
 
 from harness.command import PROGRAM
 from harness.openviking_environment import Environment
-from harness.support import BUILD, ROOT
+from harness.support import BUILD, ROOT, installed_tool
 from pages import SETUP, follow
 
 GETTING_STARTED = ROOT / "docs" / "getting-started"
@@ -41,11 +40,13 @@ def follow_after_setup(page: Path, heading: str, home: Path, programs: Path, **v
     )
 
 
+@pytest.mark.integration  # for the environment that has fsspec
 @pytest.mark.parametrize(("page", "heading"), SECTIONS.values(), ids=SECTIONS)
 def test_page(page, heading, tmp_path):
     programs = tmp_path / "bin"
     programs.mkdir()
-    (programs / "python3").symlink_to(sys.executable)
+    (programs / "python3").write_text(f'#!/bin/sh\nexec {installed_tool("fsspec/bin/python3")} "$@"\n')
+    (programs / "python3").chmod(0o755)
     follow_after_setup(page, heading, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
 
 
