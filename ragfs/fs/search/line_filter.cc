@@ -7,8 +7,8 @@
 // - An optional or complex part has no states. All its bytes keep the state before it.
 // - The chains are cut, so that all states fit into one word and advance together.
 //
-// Consecutive states that no byte keeps match at fixed distances. A chain's probe tests four such bytes, at 16 offsets
-// at once. It ignores the bits in which the bytes of a state differ, so it also handles `[0-9]` and both cases.
+// Consecutive states that no byte keeps match at fixed distances. A chain's probe tests four such bytes, at many
+// offsets at once. It ignores the bits in which the bytes of a state differ, so it also handles `[0-9]` and both cases.
 #include "ragfs/fs/search/line_filter.h"
 
 #include <endian.h>
@@ -31,13 +31,20 @@ namespace {
 constexpr size_t kMaxFilterStates = 64;
 constexpr size_t kMaxFilterProbes = 6;  // more would be no faster than the automaton
 
-// The compiler translates its operators to SSE2 or NEON. A comparison gives -1 for each equal byte.
-using ByteVector = signed char __attribute__((vector_size(16)));
+// The compiler translates their operators to SSE2 or NEON, and to AVX2. A comparison gives 255 for each equal byte.
+using ByteVector = uint8_t __attribute__((vector_size(16)));
+using WideVector = uint8_t __attribute__((vector_size(32)));
 
-ByteVector load_vector(const char* text) {
-  ByteVector bytes;
-  std::memcpy(&bytes, text, sizeof bytes);
-  return bytes;
+// Calls `scan` with a null pointer to the widest vector type that this CPU has. `scan` must always be inlined.
+#ifdef __x86_64__
+[[gnu::target("avx2")]] size_t scan_with_avx2(const auto& scan) { return scan(static_cast<WideVector*>(nullptr)); }
+#endif
+
+size_t scan_with_widest_vector(const auto& scan) {
+#ifdef __x86_64__
+  if (__builtin_cpu_supports("avx2")) return scan_with_avx2(scan);
+#endif
+  return scan(static_cast<ByteVector*>(nullptr));
 }
 
 class ChainBuilder {
@@ -165,22 +172,38 @@ class LineFilter::Probe {
 
   bool is_useful() const { return is_useful_; }
 
-  // Reads less than kMaxFilterStates + sizeof(ByteVector) bytes.
-  ByteVector hits_at(const char* text) const {
-    const auto passes = [&](const Test& test) -> ByteVector {
-      return (load_vector(text + test.distance) | test.ignored_bits) == test.value;
-    };
-    return passes(tests_[0]) & passes(tests_[1]) & passes(tests_[2]) & passes(tests_[3]);
+  // Sets the byte of `hits` for each offset from `text` on that passes all tests. Reads less than kMaxFilterStates
+  // bytes beyond these offsets.
+  template <typename Vector, size_t kCount>
+  [[gnu::always_inline]] void add_hits(const char* text, Vector (&hits)[kCount]) const {
+#pragma GCC unroll 4
+    for (size_t i = 0; i < kCount; ++i) {
+      Vector passes = ~Vector{};
+#pragma GCC unroll 4
+      for (const Test& test : tests_) {
+        Vector bytes, ignored_bits, value;
+        std::memcpy(&bytes, text + i * sizeof(Vector) + test.distance, sizeof bytes);
+        std::memcpy(&ignored_bits, test.ignored_bits.data(), sizeof ignored_bits);
+        std::memcpy(&value, test.value.data(), sizeof value);
+        passes &= reinterpret_cast<Vector>((bytes | ignored_bits) == value);
+      }
+      hits[i] |= passes;
+    }
   }
 
  private:
+  using Repeated = std::array<uint8_t, sizeof(WideVector)>;  // one byte in each lane of a vector
   struct Test {
-    ByteVector ignored_bits;
-    ByteVector value;
+    Repeated ignored_bits;
+    Repeated value;
     size_t distance;
   };
 
-  static ByteVector filled_with(unsigned byte) { return ByteVector{} + static_cast<signed char>(byte); }
+  static Repeated filled_with(unsigned byte) {
+    Repeated lanes;
+    lanes.fill(static_cast<uint8_t>(byte));
+    return lanes;
+  }
 
   std::array<Test, 4> tests_{};
   bool is_useful_ = false;
@@ -223,14 +246,25 @@ size_t LineFilter::find_candidate(std::string_view text) const {
 
 // Returns the first offset from `offset` on that passes a probe, or is too close to the end to be probed.
 size_t LineFilter::run_probes(std::string_view text, size_t offset) const {
-  for (; offset + kMaxFilterStates + sizeof(ByteVector) <= text.size(); offset += sizeof(ByteVector)) {
-    ByteVector hits = {};
-    for (const Probe& probe : probes_) hits |= probe.hits_at(text.data() + offset);
-    const auto words = std::bit_cast<std::array<uint64_t, 2>>(hits);
-    if (words[0] != 0) return offset + static_cast<size_t>(std::countr_zero(le64toh(words[0]))) / 8;
-    if (words[1] != 0) return offset + 8 + static_cast<size_t>(std::countr_zero(le64toh(words[1]))) / 8;
-  }
-  return offset;
+  return scan_with_widest_vector([=, this]<typename Vector>(Vector*) __attribute__((always_inline)) {
+    constexpr size_t kStepBytes = 4 * sizeof(Vector);
+    size_t at = offset;
+    for (; at + kMaxFilterStates + kStepBytes <= text.size(); at += kStepBytes) {
+      Vector hits[4] = {};
+      for (const Probe& probe : probes_) probe.add_hits(text.data() + at, hits);
+      const Vector any = hits[0] | hits[1] | hits[2] | hits[3];
+      std::array<uint64_t, kStepBytes / sizeof(uint64_t)> words;
+      std::memcpy(words.data(), &any, sizeof any);
+      uint64_t merged = 0;
+      for (size_t i = 0; i < sizeof any / sizeof(uint64_t); ++i) merged |= words[i];
+      if (merged == 0) continue;
+      std::memcpy(words.data(), hits, kStepBytes);
+      for (size_t i = 0;; ++i, at += sizeof(uint64_t)) {
+        if (words[i] != 0) return at + static_cast<size_t>(std::countr_zero(le64toh(words[i]))) / 8;
+      }
+    }
+    return at;
+  });
 }
 
 size_t LineFilter::run_automaton(std::string_view text) const {
@@ -246,15 +280,23 @@ size_t LineFilter::run_automaton(std::string_view text) const {
 }
 
 size_t count_newlines(std::string_view text) {
-  size_t count = 0;
-  while (text.size() >= sizeof(ByteVector)) {
-    const size_t bytes = std::min<size_t>(text.size() / sizeof(ByteVector), INT8_MAX) * sizeof(ByteVector);
-    ByteVector counts = {};
-    for (size_t i = 0; i < bytes; i += sizeof(ByteVector)) counts -= load_vector(text.data() + i) == '\n';
-    for (const uint8_t lane : std::bit_cast<std::array<uint8_t, sizeof counts>>(counts)) count += lane;
-    text.remove_prefix(bytes);
-  }
-  return count + static_cast<size_t>(std::ranges::count(text, '\n'));
+  return scan_with_widest_vector([text]<typename Vector>(Vector*) __attribute__((always_inline)) {
+    size_t count = 0;
+    std::string_view rest = text;
+    while (rest.size() >= sizeof(Vector)) {
+      const size_t size = std::min<size_t>(rest.size() / sizeof(Vector), UINT8_MAX) * sizeof(Vector);
+      Vector counts = {};
+#pragma GCC unroll 4
+      for (size_t i = 0; i < size; i += sizeof(Vector)) {
+        Vector bytes;
+        std::memcpy(&bytes, rest.data() + i, sizeof bytes);
+        counts -= reinterpret_cast<Vector>(bytes == '\n');
+      }
+      for (size_t lane = 0; lane < sizeof(Vector); ++lane) count += counts[lane];
+      rest.remove_prefix(size);
+    }
+    return count + static_cast<size_t>(std::ranges::count(rest, '\n'));
+  });
 }
 
 size_t start_of_line(std::string_view text, size_t offset) {

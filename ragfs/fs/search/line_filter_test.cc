@@ -44,6 +44,7 @@ TEST(LineFilter, SkipsToTheLineOfTheMatch) {
   const std::string skipped = "a task-list of 12 缓冲 items\n" + std::string(5000, '\n');
   const std::string text = skipped + "Tasks 2026-01 缓存\nend";
   EXPECT_EQ(count_newlines(text), 5002U);
+  EXPECT_EQ(count_newlines(std::string(20'001, '\n')), 20'001U);
   for (const char* pattern : {"Tasks", "(?i)tasks", R"(\d{4}-\d+)", "缓存|一致", R"(\b[A-Z]\w+ \d)", "ask.*6"}) {
     const size_t candidate = LinePattern::compile(pattern, false)->filter().find_candidate(text);
     EXPECT_EQ(start_of_line(text, candidate), skipped.size()) << pattern;

@@ -7,6 +7,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kBinaryProbeBytes = size_t{64} << 10;
+constexpr size_t kPieceBytes = size_t{16} << 10;
 constexpr std::string_view kLineTooLong = "a line is longer than 64 MiB; exclude this file from the search";
 constexpr std::string_view kContextTooLarge = "the context of the matches exceeds 128 MiB; request fewer context lines";
 
@@ -45,10 +46,19 @@ bool LineSearch::feed(std::string_view bytes) {
     ended_ = true;
     return false;
   }
-  if (decoder_ == nullptr) return feed_text(bytes);
-  decoded_.clear();
-  decoder_->feed(bytes, decoded_);
-  return feed_text(decoded_);
+  if (decoder_ != nullptr) {
+    decoded_.clear();
+    decoder_->feed(bytes, decoded_);
+    return feed_text(decoded_);
+  }
+  // feed_text() passes over its text three times, so give it pieces that stay in the CPU's cache. They end with a line,
+  // because the filter cannot skip a line that is split.
+  while (true) {
+    const size_t newline = bytes.find('\n', kPieceBytes);
+    if (newline == std::string_view::npos) return feed_text(bytes);
+    if (!feed_text(bytes.substr(0, newline + 1))) return false;
+    bytes.remove_prefix(newline + 1);
+  }
 }
 
 bool LineSearch::feed_text(std::string_view text) {

@@ -33,6 +33,19 @@ std::vector<std::string> search_text(const std::string& pattern, const LineSearc
   return all;
 }
 
+TEST(LineSearch, ALargeChunkGivesTheMatchesOfSmallOnes) {
+  std::string text;
+  for (size_t line = 0; line < 3'000; ++line) {
+    text += std::string(line % 700 == 1 ? 40'000 : line % 131, 'x') + (line % 7 == 1 ? "needle\n" : "\n");
+  }
+  for (const uint64_t context : {0, 2}) {
+    const LineSearchOptions options{context, context, true, false};
+    const auto matches = search_text("needle", options, text, text.size(), UINT64_MAX);
+    EXPECT_EQ(matches.size(), 429U);
+    EXPECT_EQ(matches, search_text("needle", options, text, 50, UINT64_MAX));
+  }
+}
+
 // The added alternative never matches, but it has no characters, so the LineFilter can skip no line.
 TEST(LineSearch, LiteralSearchAgreesWithRegexSearch_SEEDED) {
   std::mt19937 random(seed_of_run());
