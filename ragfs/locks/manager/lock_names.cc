@@ -21,7 +21,9 @@ std::string sha1_prefix(std::string_view text) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned size = 0;
   const DeferFork defer_fork;  // OpenSSL takes global locks
-  EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
+  // Fetch the algorithm once. With EVP_sha1(), each call would look it up, which takes longer than the digest.
+  static const EVP_MD* const sha1 = EVP_MD_fetch(nullptr, "SHA1", nullptr);
+  EVP_Digest(text.data(), text.size(), digest.data(), &size, sha1, nullptr);
   return to_hex(std::span(digest).first(kHashBytes));
 }
 
