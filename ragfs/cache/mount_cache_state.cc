@@ -52,7 +52,7 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       is_long_running_(config.is_long_running),
       omits_directory_check_(config.exclusive || config.is_openviking_storage),
-      hard_links_(config.probe_version ? std::make_unique<HardLinkCheck>(clock, config.probe_version) : nullptr),
+      hard_links_(config.version_probes.file ? std::make_unique<HardLinkCheck>(clock, config.version_probes) : nullptr),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       ages_(clock, *identity_, due_age_ns(config), config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),

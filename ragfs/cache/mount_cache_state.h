@@ -39,16 +39,17 @@ struct MountCacheConfig {
   bool enabled = true;
   bool cacheable = true;  // false keeps the cache off, even after set_enabled()
   IdentityUse use;
-  HardLinkCheck::VersionProbe probe_version;  // set for a local directory whose entries can be older than one second
+  HardLinkCheck::Probes version_probes;  // set for a local directory whose entries can be older than one second
   // An entry is revalidated when it is older than this; 0 = never.
   int64_t revalidate_ms = 0;
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
   // served first and revalidated afterwards; see AgePolicy.
   bool exclusive = false;
-  bool is_openviking_storage = false;  // lets more writes omit a check; see WriteHints
-  bool is_long_running = true;         // false in a process that runs one command, whose memory cache is empty
-  bool cached_grep = false;            // grep reads files through the cache and fills it
-  bool cached_encrypted_grep = true;   // like `cached_grep`, for a grep that decrypts the files
+  bool is_openviking_storage = false;   // lets more writes omit a check; see WriteHints
+  bool is_long_running = true;          // false in a process that runs one command, whose memory cache is empty
+  bool cached_grep = false;             // grep reads files through the cache and fills it
+  bool cached_encrypted_grep = true;    // like `cached_grep`, for a grep that decrypts the files
+  bool grep_keeps_small_files = false;  // without `cached_grep`, a local grep still adds small files to the memory
   // True if mkdir() in an object store writes a marker key for the directory. Otherwise mkdir() may store nothing.
   bool has_markers = false;
   // If true, a file that only listings have confirmed for `revalidate_ms` is revalidated after its next read. A listing
@@ -169,7 +170,7 @@ class MountCacheState {
   const bool tracks_hot_keys_;
   const bool is_long_running_;
   const bool omits_directory_check_;
-  const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::probe_version
+  const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::version_probes
   const int64_t max_age_ns_;                         // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;
   const MountPolicy policy_;

@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 from harness import stand_in
+from harness.support import wait_until
 
 stand_in.install()
 import ragfs_python  # noqa: E402
@@ -57,6 +58,7 @@ def reads_see_writes_through_later_links(base: Path) -> None:
         "stat": lambda d: client.stat(f"{d}/f")["size"],
         "ls": lambda d: client.ls(d)[0]["size"],
         "large_ls": lambda d: client.ls(d)[0]["size"],
+        "grep": lambda d: len(client.grep(d, ".", True)["matches"][0]["content"]),
         "tree": lambda d: client.tree_directory(d)[0]["info"]["size"],
     }
     for name in (*views, "unchanged"):
@@ -76,6 +78,28 @@ def reads_see_writes_through_later_links(base: Path) -> None:
         # Old entries that equal the disk are still hits, and need no thread.
         assert client._try_read("/local/unchanged/f") == b"old" and client._try_ls("/local/unchanged")
     assert {name: view(f"/local/{name}") for name, view in views.items()} == dict.fromkeys(views, 7)
+
+
+def searches_use_the_cache_and_see_changes(root: Path) -> None:
+    (root / "d").mkdir()
+    for number in range(400):  # enough for a grep on several threads
+        (root / f"d/{number}.md").write_text("needle\n" if number == 399 else "hay\n")
+    (root / "d/large.md").write_text("hay\n" * 20_000)
+    client = mount(root)
+
+    def found() -> tuple[list[str], int]:
+        matches = client.grep("/local/d", "needle", True)["matches"]
+        return sorted(match["file"] for match in matches), len(client.glob_directory("/local/d", "*.md")["entries"])
+
+    assert len(client.glob_directory("/local/d", "*.md")["entries"]) == 401
+    assert client._try_ls("/local/d") is None, "the first glob has read the attributes of every file"
+    assert found() == (["399.md"], 401)
+    assert client._try_read("/local/d/7.md") == b"hay\n" and client._try_read("/local/d/large.md") is None
+    assert wait_until(lambda: found() and client._try_ls("/local/d"))
+    for number in range(10):
+        (root / f"d/{number}.md").write_text("needle\n")
+        (root / f"d/{100 + number}.md").unlink()
+        assert found() == (sorted(f"{n}.md" for n in (*range(number + 1), 399)), 400 - number)
 
 
 def calls_follow_a_replaced_root(base: Path, replaced: str) -> None:
@@ -111,6 +135,7 @@ def calls_follow_a_replaced_root(base: Path, replaced: str) -> None:
 
 reads_see_queued_events(Path(tempfile.mkdtemp()))
 reads_see_writes_through_later_links(Path(tempfile.mkdtemp()))
+searches_use_the_cache_and_see_changes(Path(tempfile.mkdtemp()))
 for part in ("parent/root", "parent", "link"):
     calls_follow_a_replaced_root(Path(tempfile.mkdtemp()), part)
 print("done")

@@ -254,6 +254,7 @@ FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
   if (result == -ENOENT) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
   if (result == -ENOTEMPTY) return fail(ErrorCode::directory_not_empty, std::string(path.text()), ENOTEMPTY);
   if (result < 0) return fail_errno(result, path);
+  lock->close_unlinked(closer_);
   lock.reset();
   return syncer_.sync_parent(path, entry.dir_fd);
 }

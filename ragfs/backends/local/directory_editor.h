@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "ragfs/backend.h"
+#include "ragfs/backends/local/deferred_closer.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/rename_probe.h"
 #include "ragfs/backends/local/syncer.h"
@@ -18,12 +19,13 @@ class DirectoryEditor {
  public:
   // The arguments must outlive the object.
   DirectoryEditor(const LocalPaths& paths, Syncer& syncer, TempNames& temp_names, const TempCleaner& temp_cleaner,
-                  RenameProbe& rename_probe)
+                  RenameProbe& rename_probe, DeferredCloser& closer)
       : paths_(paths),
         syncer_(syncer),
         temp_names_(temp_names),
         temp_cleaner_(temp_cleaner),
-        rename_probe_(rename_probe) {}
+        rename_probe_(rename_probe),
+        closer_(closer) {}
 
   FlaggedResult<void> mkdir(TrackedCall& call, PathView path, uint32_t mode);
   // Creates the missing ancestors of `path`. The caller must flush `directories`.
@@ -86,6 +88,7 @@ class DirectoryEditor {
   TempNames& temp_names_;
   const TempCleaner& temp_cleaner_;
   RenameProbe& rename_probe_;
+  DeferredCloser& closer_;
 };
 
 }  // namespace ragfs

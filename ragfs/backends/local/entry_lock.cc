@@ -256,6 +256,12 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
   return lock;
 }
 
+void EntryLock::close_unlinked(DeferredCloser& closer) {
+  note_unlinked();
+  if (!fd_ || has_name_) return close_file();
+  closer.close({std::move(fork_guard_), std::move(fd_), static_cast<uint64_t>(status_.st_size)});
+}
+
 void EntryLock::close_file() {
   // Closing the descriptor is not enough if a spawned child has a copy.
   struct flock held = range(F_UNLCK);

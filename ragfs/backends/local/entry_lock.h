@@ -20,6 +20,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/backends/local/deferred_closer.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/name_lock.h"
 #include "ragfs/base/fork_guard.h"
@@ -86,6 +87,8 @@ class EntryLock {
   void close_file();
   // Says that the entry was removed or replaced. A file without a name needs no explicit unlock.
   void note_unlinked() { has_name_ = status_.st_nlink != 1; }
+  // Like note_unlinked() and close_file(), but leaves a file without a name to `closer`.
+  void close_unlinked(DeferredCloser& closer);
 
  private:
   EntryLock(PosixFiles& files, const Context& ctx, off_t start, off_t length)

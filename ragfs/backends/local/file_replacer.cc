@@ -314,8 +314,8 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     call.flags.aliased = true;  // a bind-mounted file has another name
     return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
   }
-  if (lock != nullptr) lock->note_unlinked();
   Result<WriteResult> written = with_effect(Effect::unknown, close_published(staged));
+  if (lock != nullptr) lock->close_unlinked(closer_);
   lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.

@@ -31,7 +31,8 @@ class FileReplacer {
  public:
   // The arguments must outlive the object. Only copies use `reader` and `editor`.
   FileReplacer(const LocalPaths& paths, Syncer& syncer, TempNames& temp_names, TempCleaner& temp_cleaner,
-               RenameProbe& rename_probe, InPlaceWriter& in_place, LocalReader& reader, DirectoryEditor& editor)
+               RenameProbe& rename_probe, InPlaceWriter& in_place, LocalReader& reader, DirectoryEditor& editor,
+               DeferredCloser& closer)
       : paths_(paths),
         syncer_(syncer),
         temp_names_(temp_names),
@@ -39,7 +40,8 @@ class FileReplacer {
         rename_probe_(rename_probe),
         in_place_(in_place),
         reader_(reader),
-        editor_(editor) {}
+        editor_(editor),
+        closer_(closer) {}
 
   // As the methods of Backend. A missing file is created with `new_mode`, which the umask restricts.
   Result<WriteResult> write_from(TrackedCall& call, PathView path, const DataSource& source, WriteFlag flag,
@@ -111,6 +113,7 @@ class FileReplacer {
   InPlaceWriter& in_place_;
   LocalReader& reader_;
   DirectoryEditor& editor_;
+  DeferredCloser& closer_;
 };
 
 }  // namespace ragfs

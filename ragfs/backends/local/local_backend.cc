@@ -56,6 +56,7 @@ LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalP
     : paths_(std::move(paths)),
       syncer_(paths_.files(), paths_.root_fd(), config.durability),
       temp_cleaner_(paths_.files(), temp_names_, config.stale_temp_age_ms),
+      closer_(paths_.files(), config.closes_in_background),
       reader_(paths_, temp_cleaner_, clock, config.snapshot_attempts),
       non_local_reader_(paths_, config.snapshot_attempts) {
   traits_.type = "localfs";
@@ -143,8 +144,14 @@ Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::
 
 Result<WriteResult> LocalBackend::write_from(const Context& ctx, PathView path, const DataSource& source,
                                              WriteFlag flag, const WriteOptions& options) {
-  return retry_stale(ctx, options.condition,
-                     [&](TrackedCall& call) { return replacer_.write_from(call, path, source, flag); });
+  return retry_stale(ctx, options.condition, [&](TrackedCall& call) {
+    Result<WriteResult> written = replacer_.write_from(call, path, source, flag);
+    // The free space that DeferredCloser checks does not show a user's quota, which its files may have used up.
+    const bool is_over_quota =
+        !written && written.error().sys_errno == EDQUOT && written.error().effect == Effect::none;
+    if (is_over_quota && closer_.stop()) return replacer_.write_from(call, path, source, flag);
+    return written;
+  });
 }
 
 std::vector<Result<WriteResult>> LocalBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {

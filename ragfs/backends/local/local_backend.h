@@ -83,12 +83,14 @@ class LocalBackend final : public Backend {
   Syncer syncer_;
   TempNames temp_names_;
   TempCleaner temp_cleaner_;
+  DeferredCloser closer_;
   LocalReader reader_;
   NonLocalReader non_local_reader_;
   RenameProbe rename_probe_{paths_.files(), temp_names_};
   InPlaceWriter in_place_{paths_, syncer_};
-  DirectoryEditor editor_{paths_, syncer_, temp_names_, temp_cleaner_, rename_probe_};
-  FileReplacer replacer_{paths_, syncer_, temp_names_, temp_cleaner_, rename_probe_, in_place_, reader_, editor_};
+  DirectoryEditor editor_{paths_, syncer_, temp_names_, temp_cleaner_, rename_probe_, closer_};
+  FileReplacer replacer_{paths_,    syncer_, temp_names_, temp_cleaner_, rename_probe_,
+                         in_place_, reader_, editor_,     closer_};
 };
 
 }  // namespace ragfs

@@ -21,6 +21,8 @@ struct LocalConfig {
   int64_t stale_temp_age_ms = 3'600'000;
   // Maximum number of attempts to read or copy a file that keeps changing. The call then fails with `io`.
   int snapshot_attempts = 8;
+  // Lets a background thread free the space of replaced and removed files (deferred_closer.h).
+  bool closes_in_background = false;
   // The mount point of this backend. Context::root, the directory to which a caller is confined, includes the mount
   // point. The backend removes this prefix to find that directory below root_dir.
   Path mount_path;

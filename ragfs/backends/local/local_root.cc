@@ -91,14 +91,19 @@ void LocalRoot::note_mount_of(int fd) {
   if (!has_other_kinds_ && file_system_kind(files_, fd) != kind_) has_other_kinds_ = true;
 }
 
-std::optional<uint64_t> LocalRoot::version_hash(PathView file, bool may_block) const {
-  const RelativePath relative(file);
+OwnedFd LocalRoot::open_for_lookups(int dir_fd, PathView path, bool may_block) const {
+  constexpr uint64_t kRules = RESOLVE_CACHED | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV;
+  const RelativePath relative(path);
+  return {files_, may_block ? files_.openat(dir_fd, relative.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC, 0)
+                            : files_.openat2(dir_fd, relative.c_str(), O_PATH | O_CLOEXEC, 0, kRules)};
+}
+
+std::optional<uint64_t> LocalRoot::version_hash(int dir_fd, PathView file, bool may_block) const {
   struct stat status = {};
   if (may_block) {
-    if (files_.fstatat(fd(), relative.c_str(), &status, AT_SYMLINK_NOFOLLOW) < 0) return std::nullopt;
+    if (files_.fstatat(dir_fd, RelativePath(file).c_str(), &status, AT_SYMLINK_NOFOLLOW) < 0) return std::nullopt;
   } else {
-    constexpr uint64_t kRules = RESOLVE_CACHED | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV;
-    const OwnedFd opened(files_, files_.openat2(fd(), relative.c_str(), O_PATH | O_CLOEXEC, 0, kRules));
+    const OwnedFd opened = open_for_lookups(dir_fd, file, /*may_block=*/false);
     if (!opened || files_.fstat(opened.get(), &status) < 0) return std::nullopt;
   }
   // If the link was made within one tick of the file's previous change, the version may be the same.

@@ -30,11 +30,13 @@ class LocalRoot {
   // Errors: io, naming `file`, if follow() has found no directory that may be served.
   Result<void> check(PathView file) const;
 
-  // Returns FileInfo::version_hash of `file`, or nullopt unless it is a regular file with one link. Without
-  // `may_block`, this uses only the kernel's memory, which takes three system calls instead of one. It then also
-  // returns nullopt if the kernel has not cached the path, if the path leaves the root's file system, and before
+  // Opens `path`, which is relative to `dir_fd`, with O_PATH. Without `may_block`, this uses only the kernel's memory.
+  // It then also fails if the kernel has not cached the path, if the path leaves the file system, and before
   // Linux 5.12.
-  std::optional<uint64_t> version_hash(PathView file, bool may_block) const;
+  OwnedFd open_for_lookups(int dir_fd, PathView path, bool may_block) const;
+  // Returns FileInfo::version_hash of `file`, or nullopt unless it is a regular file with one link. Without
+  // `may_block`, it needs open_for_lookups(), and so takes three system calls instead of one.
+  std::optional<uint64_t> version_hash(int dir_fd, PathView file, bool may_block) const;
 
   // Whether the root, and every mount below it that a lookup has reached so far, is on FileSystemKind::local.
   bool is_local() const { return kind_ == FileSystemKind::local && !has_other_kinds_; }

@@ -12,6 +12,7 @@ namespace {
 // A larger listing is read again instead, which costs about as much as comparing its files. Unlike the comparison, that
 // does not delay a stat() of one file or an event loop.
 constexpr size_t kMaxComparedEntries = 256;
+constexpr uint32_t kSecondMask = 7;
 
 }  // namespace
 
@@ -20,31 +21,36 @@ bool HardLinkCheck::is_recent(PathView path, std::string_view object, int64_t fi
   // Read the clock before the disk, so that the result is not used for longer than one second after the comparison.
   const auto second = static_cast<uint64_t>(clock_.monotonic_ns() / kNsPerSec);
   const uint64_t entry = hash64(path.text(), static_cast<uint64_t>(filled_at_ns));
-  const auto tag = static_cast<uint32_t>(mix64(entry + second)) | 1U;  // an unused slot is 0
-  std::atomic<uint32_t>& slot = matched_[entry % kSlots];
-  if (slot.load(std::memory_order_relaxed) == tag) return true;
+  const auto second_bits = static_cast<uint32_t>(second % kSecondMask) + 1;  // an unused slot is 0
+  const uint32_t tag = (static_cast<uint32_t>(mix64(entry + second)) & ~kSecondMask) | second_bits;
+  Set& set = matched_[entry % kSets];
+  std::atomic<uint32_t>* victim = &set[entry / kSets % set.size()];
+  for (std::atomic<uint32_t>& slot : set) {
+    const uint32_t stored = slot.load(std::memory_order_relaxed);
+    if (stored == tag) return true;
+    if ((stored & kSecondMask) != second_bits) victim = &slot;
+  }
   if (!matches_disk(path, object, may_block)) return false;
-  slot.store(tag, std::memory_order_relaxed);
+  victim->store(tag, std::memory_order_relaxed);
   return true;
 }
 
 bool HardLinkCheck::matches_disk(PathView path, std::string_view object, bool may_block) {
   const std::optional<DecodedEnvelope> entry = decode_envelope(object, false);
   if (!entry) return false;
-  if (entry->info.kind == ObjectKind::file) return probe_(path, may_block) == hash64(entry->info.version);
+  if (entry->info.kind == ObjectKind::file) return probes_.file(path, may_block) == hash64(entry->info.version);
 
   const std::optional<ListingView> listing = ListingView::parse(entry->payload);
   if (!listing || listing->size() > kMaxComparedEntries) return false;
   compared_entries_.fetch_add(listing->size(), std::memory_order_relaxed);
-  std::string text(path.is_root() ? "" : path.text());
-  text += '/';
-  const size_t directory_bytes = text.size();
+  const VersionProbe probe = probes_.directory(path, may_block);
+  std::string text = "/";
   for (size_t i = 0; i < listing->size(); ++i) {
     const PackedEntry file = listing->packed_entry(i);
     if (file.kind != FileKind::file) continue;
-    text.resize(directory_bytes);
+    text.resize(1);
     text += file.name;
-    if (!PathView::is_normal(text) || probe_(PathView::from_normal(text), may_block) != file.version_hash) return false;
+    if (!PathView::is_normal(text) || probe(PathView::from_normal(text), may_block) != file.version_hash) return false;
   }
   return true;
 }

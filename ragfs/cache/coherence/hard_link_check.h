@@ -24,9 +24,15 @@ class HardLinkCheck {
  public:
   // Returns FileInfo::version_hash of the file at a path, or nullopt if that is not known.
   using VersionProbe = std::function<std::optional<uint64_t>(PathView, bool may_block)>;
+  // Returns a VersionProbe for the paths relative to one directory, which saves looking up that directory each time.
+  using DirectoryProbe = std::function<VersionProbe(PathView dir, bool may_block)>;
+  struct Probes {
+    VersionProbe file;
+    DirectoryProbe directory;
+  };
 
   // `clock` must outlive this object.
-  HardLinkCheck(const CacheClock& clock, VersionProbe probe) : clock_(clock), probe_(std::move(probe)) {}
+  HardLinkCheck(const CacheClock& clock, Probes probes) : clock_(clock), probes_(std::move(probes)) {}
 
   // True if the entry `object` of `path`, which the backend last confirmed at `filled_at_ns`, matched the disk less
   // than one second ago. Otherwise the entry needs a revalidation.
@@ -35,16 +41,17 @@ class HardLinkCheck {
   uint64_t compared_entries() const { return compared_entries_.load(std::memory_order_relaxed); }
 
  private:
-  static constexpr size_t kSlots = size_t{1} << 15;
+  static constexpr size_t kSets = size_t{1} << 14;
+  using Set = std::array<std::atomic<uint32_t>, 4>;
 
   bool matches_disk(PathView path, std::string_view object, bool may_block);
 
   const CacheClock& clock_;
-  const VersionProbe probe_;
+  const Probes probes_;
   std::atomic<uint64_t> compared_entries_{0};
-  // Each slot has a hash of an entry and of the second in which the entry matched the disk. If another entry takes the
-  // slot, the comparison is only repeated.
-  std::array<std::atomic<uint32_t>, kSlots> matched_{};
+  // Each slot has a hash of an entry and of the second in which the entry matched the disk. Its lowest bits are those
+  // of the second. If another entry takes the slot, the comparison is only repeated.
+  std::array<Set, kSets> matched_{};
 };
 
 }  // namespace ragfs

@@ -355,6 +355,23 @@ Result<FileContent> FillCoordinator::read_caching_absence(const Context& ctx, co
   return result;
 }
 
+Result<Bytes> FillCoordinator::read_for_search(const Context& ctx, MountCacheState& mount, const CachePath& target,
+                                               uint64_t size, uint64_t max_bytes) {
+  const FlightTicket<FileContent> ticket{.fill = begin_fill(target, ctx.deadline), .fill_kind = FillKind::speculative};
+  const ReadRange range{.size = size};
+  Result<FileContent> content = mount.backend().read_range(ctx, target.path, range);
+  // A file that keeps growing, such as a log, has no version to read, but can still be searched.
+  if (!content && content.error().code == ErrorCode::io) return mount.backend().read(ctx, target.path, 0, size);
+  RAGFS_RETURN_IF_ERROR(content);
+  const bool is_kept = content->is_cacheable() && content->meta.size <= max_bytes && has_stamp(*ticket.fill);
+  mount.counters().add(is_kept ? CacheCounter::file_miss : CacheCounter::bypass);
+  if (is_kept) {
+    mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
+    store_file(ctx, mount, target, ticket, range, *content);
+  }
+  return std::move(content->data);
+}
+
 bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
                             uint64_t version_hash, ReadStart fill, ObjectKind source) {
   const EnvelopeInfo& info = entry.envelope.info;

@@ -91,6 +91,11 @@ class FillCoordinator {
   bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill, ObjectKind source);
 
+  // Reads the first `size` bytes of a local file for a grep. If they are the whole file and at most `max_bytes`, stores
+  // them as a speculative fill. The read is not shared with other callers.
+  Result<Bytes> read_for_search(const Context& ctx, MountCacheState& mount, const CachePath& target, uint64_t size,
+                                uint64_t max_bytes);
+
   const CacheTiers& tiers() const { return tiers_; }
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
   const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }

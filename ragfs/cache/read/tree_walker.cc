@@ -214,23 +214,67 @@ class TreeWalker::CachedSource : public WalkSource {
   }
 };
 
+// The source for glob and grep, which need only the names and kinds of entries.
+//
+// In a local directory, a listing for the cache costs one stat call per entry, which is several times the cost of the
+// names. So a directory is cached only if it is walked again soon, and has not changed in between.
+class TreeWalker::NameSource : public CachedSource {
+ public:
+  using CachedSource::CachedSource;
+
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    CachePath target = mount_.cache_path(dir);
+    const bool is_watched = target.hard_links != nullptr && walker_.expects_memory_hits_;
+    if (!is_watched || ctx().bypass.cache || !mount_.serves(dir, ObjectKind::listing)) return CachedSource::list(dir);
+    target.hard_links = nullptr;  // a write through another hard link changes no name
+    if (const std::optional<CacheHit> hit = walker_.reads_.try_find(target, ObjectKind::listing)) {
+      if (const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload)) {
+        mount_.track_read(dir, ObjectKind::listing);
+        walker_.reads_.count_served_listing(dir);
+        return view->entries();
+      }
+    }
+    if (is_worth_caching(target)) return CachedSource::list(dir);
+    mount_.counters().add(CacheCounter::directory_miss);
+    return mount_.backend().read_dir(ctx(), dir, {.names_only = true});
+  }
+
+ private:
+  // Records this miss of the listing `dir`. The hint has the low bits of its time and of its position in the log. If
+  // one of them has wrapped around, the answer may be wrong, which affects only the speed.
+  bool is_worth_caching(const CachePath& dir) {
+    constexpr uint16_t kSoonSeconds = 10;
+    if (!dir.make_current(ctx().deadline)) return false;
+    const uint64_t key = mix64(dir.absence_id() + kSoonSeconds);
+    const uint32_t hint = walker_.hints_.get(key);
+    const Stamp now = dir.view().now();
+    const auto second = static_cast<uint16_t>(Clock::system().monotonic_ns() / kNsPerSec);
+    const Stamp previous{now.epoch, now.position - static_cast<uint16_t>(now.position - hint)};
+    const bool is_soon = hint != 0 && static_cast<uint16_t>(second - (hint >> 16)) <= kSoonSeconds;
+    const bool is_worthwhile = is_soon && dir.check_entry(ObjectKind::listing, previous) == Validity::valid;
+    walker_.hints_.set(key, is_worthwhile ? 0 : uint32_t{second} << 16 | static_cast<uint16_t>(now.position));
+    return is_worthwhile;
+  }
+};
+
 // The source for grep. Besides listings, it supplies the contents of files, possibly to several threads at once.
-class TreeWalker::SearchSource final : public CachedSource {
+class TreeWalker::SearchSource final : public NameSource {
  public:
   enum class Mode : uint8_t {
     fill,
-    no_fill,  // uses the files that are already in memory, but adds none to the cache
+    // Uses the files that are already in memory. Adds only small ones, and only with `grep_keeps_small_files`.
+    memory,
     // Uses the cache neither for files nor for listings. Lists only names, which saves a stat call per entry.
     uncached,
   };
 
-  SearchSource(TreeWalker& walker, const Context& ctx, Mode mode) : CachedSource(walker, ctx), mode_(mode) {
+  SearchSource(TreeWalker& walker, const Context& ctx, Mode mode) : NameSource(walker, ctx), mode_(mode) {
     ++walker_.running_greps_;
   }
   ~SearchSource() override { --walker_.running_greps_; }
 
   Result<std::vector<FileInfo>> list(PathView dir) override {
-    if (mode_ != Mode::uncached) return CachedSource::list(dir);
+    if (mode_ != Mode::uncached) return NameSource::list(dir);
     return mount_.backend().read_dir(ctx(), dir, {.names_only = true});
   }
 
@@ -264,11 +308,17 @@ class TreeWalker::SearchSource final : public CachedSource {
   }
 
  private:
+  // A hit saves the system calls of a read. For a larger file, they cost little compared with the search.
+  static constexpr uint64_t kMaxKeptBytes = 32 << 10;
+
   Result<Bytes> read_file(const Context& context, PathView file, uint64_t offset, uint64_t size) {
     if (mode_ == Mode::fill) return walker_.read_for_grep(context, file, offset, size);
-    if (mode_ == Mode::no_fill) {
+    if (mode_ == Mode::memory) {
       std::optional<Bytes> hit = walker_.try_read_for_grep(context, file);
       if (hit) return std::move(*hit).slice(offset, size == 0 ? SIZE_MAX : size);
+      if (walker_.grep_keeps_small_files_ && offset == 0 && mount_.serves(file, ObjectKind::file)) {
+        return walker_.fills_.read_for_search(context, mount_, mount_.cache_path(file), size, kMaxKeptBytes);
+      }
       mount_.counters().add(CacheCounter::bypass);
     }
     return mount_.backend().read(context, file, offset, size);
@@ -289,6 +339,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& rea
       hints_(hints),
       cached_grep_(config.cached_grep),
       cached_encrypted_grep_(config.cached_encrypted_grep),
+      grep_keeps_small_files_(config.grep_keeps_small_files),
       expects_memory_hits_(has_memory_tier && config.is_long_running),
       prefetcher_(prefetcher) {}
 
@@ -353,7 +404,7 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
   // If the cache is off, use the backend's own glob. It lists only names, which is faster than the complete listings
   // that the cache needs.
   if (!mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
-  CachedSource source(*this, ctx);
+  NameSource source(*this, ctx);
   return walk_glob(source, path, pattern, options);
 }
 
@@ -369,9 +420,9 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
   }
   if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
   // The backend is a local directory. If files are likely to be in this process's memory, let grep use those, because
-  // each hit saves one read from the directory. The other files are read from the backend, and are not cached.
+  // each hit saves one read from the directory.
   const bool uses_hits = expects_memory_hits_ && !ctx.bypass.cache && mount_.enabled();
-  SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
+  SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::memory : SearchSource::Mode::uncached);
   return walk_grep(source, path, options, sink);
 }
 

@@ -35,6 +35,7 @@ class TreeWalker {
 
  private:
   class CachedSource;
+  class NameSource;
   class SearchSource;
 
   // Returns the file if it is in this process's memory, and counts the hit.
@@ -47,9 +48,10 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
-  PathHints& hints_;        // holds a nonzero value for each root that has been walked before
+  PathHints& hints_;        // records the roots that have been walked, and the directories that NameSource has listed
   const bool cached_grep_;  // grep reads files through the cache and fills it
   const bool cached_encrypted_grep_;
+  const bool grep_keeps_small_files_;
   const bool expects_memory_hits_;
   Prefetcher* const prefetcher_;
   std::atomic<size_t> running_greps_{0};

@@ -9,6 +9,7 @@
 #include <atomic>
 #include <optional>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/coordination/watch/watched_tree.h"
@@ -25,6 +26,10 @@ namespace ragfs {
 // One write causes about ten events, mostly for its lock file and its temporary file. To handle them together, new
 // events do not wake the thread for kBatchMs after a round that had events. This delays no reader, because catch_up()
 // starts a round at once.
+//
+// Waking the thread takes longer than a whole read of the disk, so other threads do some of its work. A writer runs a
+// round for its own events (handle_own_events()). A reader drops the events of lock files, which follow the write, and
+// needs no disk access for that. Only the thread that holds a Turn may use the tree.
 class DirectoryWatcher::Impl {
  public:
   Impl(std::string root, WatchHandlers handlers, WatchOptions options)
@@ -32,7 +37,7 @@ class DirectoryWatcher::Impl {
     wakeup_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
     events_ = OwnedFd(PosixFiles::system(), ::fcntl(wakeup_.get(), F_DUPFD_CLOEXEC, 0));
     start();
-    if (auto started = thread_.start("ragfs-watch", [this] { run(); }); !started) {
+    if (auto started = thread_.start("ragfs-watch", [this, pause = next_pause()] { run(pause); }); !started) {
       give_up(started.error().message + ", and mount it again.");
     }
   }
@@ -43,7 +48,7 @@ class DirectoryWatcher::Impl {
   }
 
   Progress catch_up(int64_t timeout_ms) {
-    if (is_watching_ && !is_idle()) {
+    if (is_watching_ && !is_idle() && !skip_helper_events()) {
       const Deadline deadline = Deadline::in_ms(timeout_ms);
       const uint64_t request = ++requests_;
       ::eventfd_write(wakeup_.get(), 1);
@@ -60,8 +65,22 @@ class DirectoryWatcher::Impl {
 
   Progress try_catch_up() {
     if (!is_overdue_) return catch_up(kTryCatchUpMs);
-    if (is_watching_ && !is_idle()) return Progress::behind;
+    if (is_watching_ && !is_idle() && !skip_helper_events()) return Progress::behind;
     return is_watching_ ? Progress::current : Progress::unwatched;
+  }
+
+  void handle_own_events() {
+    const Turn turn = try_take_turn();
+    if (turn == nullptr || !has_complete_tree() || changes_.size() > kMaxUnmergedChanges) return;
+    const int queued_bytes = queued_event_bytes(tree_->fd());
+    if (queued_bytes == 0 || queued_bytes > kMaxOwnEventBytes) return;
+    const UninterruptibleScope uninterruptible;  // an event must be handled completely once it has been read
+    try {
+      step(queued_bytes, /*is_requested=*/false);
+      is_handling_ = false;
+    } catch (const std::bad_alloc&) {
+      has_lost_events_ = true;  // the caller's mutation has succeeded, so it must not fail
+    }
   }
 
   bool is_watching() const { return is_watching_; }
@@ -87,13 +106,58 @@ class DirectoryWatcher::Impl {
   // microseconds, so waiting is faster than handing the non-blocking call to another thread.
   static constexpr int64_t kTryCatchUpMs = 1;
 
+  static constexpr int kMaxOwnEventBytes = 8 * 1024;  // the events of about six writes
+
+  struct EndTurn {
+    void operator()(Impl* watcher) const { watcher->end_turn(); }
+  };
+  using Turn = std::unique_ptr<Impl, EndTurn>;
+
+  Turn try_take_turn() {
+    const MutexLock lock(mutex_);
+    return Turn(std::exchange(is_turn_taken_, true) ? nullptr : this);
+  }
+
+  Turn wait_for_turn() {
+    const MutexLock lock(mutex_);
+    while (std::exchange(is_turn_taken_, true)) turn_ended_.wait_until(mutex_, Deadline::never());
+    return Turn(this);
+  }
+
+  void end_turn() {
+    // The watcher's thread may be waiting for events that this turn has taken. Wake it, so that it retries the deferred
+    // changes, continues a scan, and lets the next events accumulate.
+    const bool wakes_thread = has_had_events_ && (!is_batching_ || !has_complete_tree());
+    {
+      const MutexLock lock(mutex_);
+      is_turn_taken_ = false;
+    }
+    turn_ended_.notify_one();
+    if (wakes_thread) ::eventfd_write(wakeup_.get(), 1);
+  }
+
+  bool has_complete_tree() const { return tree_ != nullptr && tree_->is_complete() && !has_lost_events_; }
+
+  // Returns true if that has finished all events.
+  bool skip_helper_events() {
+    const Turn turn = try_take_turn();
+    if (turn == nullptr || !has_complete_tree()) return false;
+    has_had_events_ = true;
+    is_handling_ = true;
+    const bool is_done = tree_->skip_helper_events();
+    is_handling_ = tree_->has_kept_events();
+    return is_done && !has_due_changes();
+  }
+
   uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
 
-  bool is_idle() const {
-    if (queued_event_bytes(events_.get()) > 0 || is_handling_) return false;
+  // Whether on_change may now accept a change that it has deferred.
+  bool has_due_changes() const {
     const uint64_t deferred_at = deferred_at_;
-    return deferred_at == kNothingDeferred || (deferred_at != 0 && deferred_at == log_position());
+    return deferred_at != kNothingDeferred && (deferred_at == 0 || deferred_at != log_position());
   }
+
+  bool is_idle() const { return queued_event_bytes(events_.get()) == 0 && !is_handling_ && !has_due_changes(); }
 
   void drop_tree() {
     ::dup3(wakeup_.get(), events_.get(), O_CLOEXEC);
@@ -194,12 +258,16 @@ class DirectoryWatcher::Impl {
     changes_.merge(merged);
   }
 
-  void step(bool is_requested) {
-    const int queued_bytes = queued_event_bytes(tree_->fd());
-    is_handling_ = queued_bytes > 0;
+  void restart() {
+    report_incomplete();
+    start();
+  }
+
+  void step(int queued_bytes, bool is_requested) {
+    is_handling_ = queued_bytes > 0 || tree_->has_kept_events();
+    if (is_handling_) has_had_events_ = true;
     if ((is_handling_ && !tree_->read_events(queued_bytes, changes_)) || changes_.size() > kMaxDeferredChanges) {
-      report_incomplete();
-      return start();
+      return restart();
     }
     const bool may_have_moved = tree_->take_ancestor_event();
     // Watch the ancestors again, because a symlink on the root's path may have been replaced by a new symlink.
@@ -226,25 +294,40 @@ class DirectoryWatcher::Impl {
     return is_batching_ ? kBatchMs : static_cast<int>(root_check_at_.remaining_ns() / kNsPerMs) + 1;
   }
 
-  void run() {
+  // What the thread waits for between two rounds.
+  struct Pause {
+    int events_fd = -1;
+    int timeout_ms = 0;
+  };
+
+  Pause next_pause() const { return {tree_ != nullptr && !is_batching_ ? events_.get() : -1, wait_ms()}; }
+
+  Pause run_round(bool is_requested) {
+    const Turn turn = wait_for_turn();
+    if (std::exchange(has_lost_events_, false)) {
+      restart();
+    } else if (tree_ != nullptr) {
+      step(queued_event_bytes(tree_->fd()), is_requested);
+    } else if (retry_at_.expired()) {
+      start();
+    }
+    is_batching_ = std::exchange(has_had_events_, false) || !changes_.empty();
+    is_handling_ = false;
+    return next_pause();
+  }
+
+  void run(Pause pause) {
     uint64_t earlier_requests = 0;
     while (true) {
-      const bool wakes_on_event = tree_ != nullptr && !is_batching_;
-      std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {wakes_on_event ? tree_->fd() : -1, POLLIN, 0}}};
-      ::poll(fds.data(), fds.size(), wait_ms());
+      std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {pause.events_fd, POLLIN, 0}}};
+      ::poll(fds.data(), fds.size(), pause.timeout_ms);
       if (eventfd_t count = 0; fds[0].revents != 0) ::eventfd_read(wakeup_.get(), &count);
       if (stopping_) return;
       const uint64_t requests = requests_;
       const bool is_requested = requests != earlier_requests;
       earlier_requests = requests;
       const Deadline slow_at = Deadline::in_ms(kTryCatchUpMs);
-      if (tree_ != nullptr) {
-        step(is_requested);
-      } else if (retry_at_.expired()) {
-        start();
-      }
-      is_batching_ = is_handling_ || !changes_.empty();
-      is_handling_ = false;
+      pause = run_round(is_requested);
       {
         const MutexLock lock(mutex_);
         answered_ = requests;
@@ -277,11 +360,15 @@ class DirectoryWatcher::Impl {
   Mutex mutex_;
   CondVar round_ended_;
   uint64_t answered_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // Once the watcher's thread has started, only that thread uses the following members.
+  CondVar turn_ended_;
+  bool is_turn_taken_ RAGFS_GUARDED_BY(mutex_) = false;
+  // Once the watcher's thread has started, the following members need a Turn.
+  bool has_had_events_ = false;   // since the thread's last round
+  bool has_lost_events_ = false;  // the thread must then scan the tree again
   OwnedFd root_fd_;
   struct stat root_status_ = {};
-  // True if the last iteration of run() read events, or if deferred changes remain. New events then do not wake the
-  // thread.
+  // True if there were events before the end of the last iteration of run(), or if deferred changes remain. New events
+  // then do not wake the thread.
   bool is_batching_ = false;
   std::unique_ptr<WatchedTree> tree_;  // The inotify watches. It is nullptr after a failure.
   ChangeSet changes_;                  // The changes that on_change has not accepted yet.
@@ -300,6 +387,8 @@ DirectoryWatcher::~DirectoryWatcher() = default;
 DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { return impl_->catch_up(timeout_ms); }
 
 DirectoryWatcher::Progress DirectoryWatcher::try_catch_up() { return impl_->try_catch_up(); }
+
+void DirectoryWatcher::handle_own_events() { impl_->handle_own_events(); }
 
 bool DirectoryWatcher::is_watching() const { return impl_->is_watching(); }
 

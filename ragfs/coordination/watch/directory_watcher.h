@@ -10,8 +10,8 @@
 // Like localfs, a watcher keeps its root directory open. The watcher fails if that directory is no longer at its path.
 // After a failure, the watcher passes the reason to on_state and tries again later, unless it could not start its
 // thread. If the kernel has dropped events, the watcher scans the tree again at once.
-// Thread safety: the handlers run in the constructor or on the watcher's own thread, one at a time. The methods may be
-// called from any other thread.
+// Thread safety: the handlers run one at a time: in the constructor, in handle_own_events(), or on the watcher's own
+// thread. The methods may be called from any other thread.
 #pragma once
 
 #include <cstdint>
@@ -77,6 +77,9 @@ class DirectoryWatcher {
   // Like catch_up(), but waits at most 1 ms, so that an event loop can call it. After a timeout, as on a slow disk,
   // later calls do not wait at all, until the watcher has again answered a catch_up() within 1 ms.
   Progress try_catch_up();
+  // Call this after a mutation. Handles the queued events on this thread, so that the next catch_up() need not wait
+  // for the watcher's thread. Does nothing if there are many events, or if another thread is handling some.
+  void handle_own_events();
   // Whether every directory is watched. Does not wait.
   bool is_watching() const;
   // Call this in a child of fork(). Afterwards, the object must be neither used nor destroyed.

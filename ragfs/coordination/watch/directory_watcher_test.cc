@@ -4,6 +4,7 @@
 
 #include <fstream>
 #include <set>
+#include <thread>
 
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
@@ -56,6 +57,7 @@ class RecordingWatcher {
     const MutexLock lock(mutex_);
     return std::exchange(changes_, {});
   }
+  DirectoryWatcher& watcher() { return watcher_; }
   std::string first_state() {
     const MutexLock lock(mutex_);
     return states_.at(0);
@@ -161,6 +163,40 @@ TEST_F(DirectoryWatcherTest, CatchingUpIncludesTheEventsOfAnOpenBatch) {
     touch(fmt::format("/{}", index));
     ASSERT_EQ(watcher.caught_up(), Changes{fmt::format("file /{}", index)});
   }
+}
+
+TEST_F(DirectoryWatcherTest, AWriterHandlesItsOwnEvents) {
+  const std::thread::id writer = std::this_thread::get_id();
+  std::atomic<int> handled_by_writer = 0;
+  RecordingWatcher watcher(root, options, [&](PathView) {
+    if (std::this_thread::get_id() == writer) ++handled_by_writer;
+    return true;
+  });
+  for (int index = 0; handled_by_writer < 20; ++index) {  // the watcher's thread may be faster
+    ASSERT_LT(index, 20'000);
+    touch(fmt::format("/{}", index));
+    watcher.watcher().handle_own_events();
+    ASSERT_EQ(watcher.caught_up(), Changes{fmt::format("file /{}", index)});
+  }
+}
+
+TEST_F(DirectoryWatcherTest, FindsAChangeAmongTheEventsOfLockFiles) {
+  RecordingWatcher watcher(root, options);
+  for (int index = 0; index < 100; ++index) {  // up to three times the events that a reader drops at once
+    for (int lock = 0; lock < index; ++lock) touch(fmt::format("/.exact.ovlock.f.{}", lock));
+    touch(fmt::format("/{}", index));
+    touch("/.path.ovlock");
+    ASSERT_EQ(watcher.caught_up(), Changes{fmt::format("file /{}", index)});
+  }
+}
+
+TEST_F(DirectoryWatcherTest, RepeatsAChangeThatWasDeferredOnAWritersThread) {
+  std::atomic<bool> intent_is_open = true;
+  RecordingWatcher watcher(root, options, [&](PathView) { return !intent_is_open; });
+  touch("/busy");
+  watcher.watcher().handle_own_events();
+  intent_is_open = false;
+  EXPECT_TRUE(watcher.sees("file /busy"));
 }
 
 TEST_F(DirectoryWatcherTest, RepeatsADeferredChangeWithoutDelayingOthers) {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <climits>
 #include <cstring>
 #include <filesystem>
 #include <vector>
@@ -29,6 +30,18 @@ bool is_temp_file_name(std::string_view name) {
   return std::ranges::equal(name, kPattern, [](char actual, char expected) {
     return expected == 'x' ? std::string_view("0123456789abcdef").contains(actual) : actual == expected;
   });
+}
+
+bool is_helper_event(const inotify_event& event, std::string_view name) {
+  return is_temp_file_name(name) || ((event.mask & IN_ISDIR) == 0 && is_lock_file_name(name));
+}
+
+// Moves the first event of `records` to `event`, and returns its name.
+std::string_view take_event(std::string_view& records, inotify_event& event) {
+  std::memcpy(&event, records.data(), sizeof event);
+  const std::string_view name = event.len == 0 ? "" : records.data() + sizeof event;
+  records.remove_prefix(sizeof event + event.len);
+  return name;
 }
 
 // Remembers in `files` that a further inotify event is expected for `file`, such as its close after a rename. That
@@ -203,8 +216,7 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
     return;
   }
   const bool is_directory = (mask & IN_ISDIR) != 0;
-  if (is_temp_file_name(name) && (mask & IN_MOVED_FROM) != 0) await_next_event(moved_temp_files_, event.cookie);
-  if (is_temp_file_name(name) || (!is_directory && is_lock_file_name(name))) return;
+  if (is_helper_event(event, name)) return note_helper_event(event, name);
   const Result<Path> path = Path::join(directory, name);
   if (!path) return;
   if (is_directory) {
@@ -221,7 +233,31 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
   changes.emplace(*path, is_directory || is_new_link ? directory_change : change_of_file(*path, event));
 }
 
+void WatchedTree::note_helper_event(const inotify_event& event, std::string_view name) {
+  if ((event.mask & IN_MOVED_FROM) != 0 && is_temp_file_name(name)) await_next_event(moved_temp_files_, event.cookie);
+  if ((event.mask & IN_MOVED_TO) != 0) moved_temp_files_.erase(event.cookie);
+}
+
+bool WatchedTree::skip_helper_events() {
+  constexpr size_t kMaxEventBytes = sizeof(inotify_event) + NAME_MAX + 1;
+  std::array<char, 4096> buffer;
+  if (has_kept_events()) return false;
+  kept_events_.reserve(buffer.size());  // before the read, so that a failed allocation loses no event
+  const ssize_t size = ::read(fd(), buffer.data(), buffer.size());
+  if (size < 0) return errno == EAGAIN;
+  kept_events_.assign(buffer.data(), static_cast<size_t>(size));
+  for (std::string_view records = kept_events_; !records.empty();) {
+    inotify_event event;
+    const std::string_view name = take_event(records, event);
+    if (!is_helper_event(event, name)) return false;
+    note_helper_event(event, name);  // read_events() may repeat this, with the same result
+  }
+  kept_events_.clear();
+  return static_cast<size_t>(size) + kMaxEventBytes <= buffer.size();  // otherwise the next event may not have fit
+}
+
 bool WatchedTree::read_events(int queued_bytes, ChangeSet& changes) {
+  if (has_kept_events() && !handle_events(std::exchange(kept_events_, {}), changes)) return false;
   std::array<char, kBufferBytes> buffer;
   for (ssize_t left = queued_bytes; left > 0;) {
     const ssize_t size = ::read(fd(), buffer.data(), buffer.size());
@@ -234,11 +270,9 @@ bool WatchedTree::read_events(int queued_bytes, ChangeSet& changes) {
 bool WatchedTree::handle_events(std::string_view records, ChangeSet& changes) {
   // The paths of an event's watch are copied into this vector, because handling the event can remove them from paths_.
   std::vector<Path> directories;
-  for (const char* record = records.data(); record < records.data() + records.size();) {
+  while (!records.empty()) {
     inotify_event event;
-    std::memcpy(&event, record, sizeof event);
-    const std::string_view name = event.len == 0 ? "" : record + sizeof event;
-    record += sizeof event + event.len;
+    const std::string_view name = take_event(records, event);
     if ((event.mask & (IN_Q_OVERFLOW | IN_UNMOUNT)) != 0) return false;
     directories.clear();
     for (auto [next, last] = paths_.equal_range(event.wd); next != last; ++next) directories.push_back(next->second);

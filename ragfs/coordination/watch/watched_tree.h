@@ -11,6 +11,7 @@
 #include <map>
 #include <memory>
 #include <set>
+#include <string>
 #include <unordered_map>
 #include <utility>
 
@@ -45,10 +46,16 @@ class WatchedTree {
   // Reads the queued inotify events, and adds their paths to `changes`, without blocking. Returns false if events were
   // lost. `queued_bytes` is a result of queued_event_bytes().
   bool read_events(int queued_bytes, ChangeSet& changes);
+  // Reads a few events, and never accesses the disk. Returns true if no event is left, and all were those of lock files
+  // and temporary files, which report no change. Other events are kept for read_events().
+  bool skip_helper_events();
+  bool has_kept_events() const { return !kept_events_.empty(); }
 
  private:
   WatchedTree(int root_fd, const WatchLimits& limits) : root_fd_(root_fd), budget_(limits) {}
   bool handle_events(std::string_view records, ChangeSet& changes);
+  // Updates moved_temp_files_ with an event for which is_helper_event() is true.
+  void note_helper_event(const inotify_event& event, std::string_view name);
   Result<void> scan_directory(const Path& path);
   Result<void> add_watch(const Path& path, int fd);
   Result<void> queue_children(const Path& path, int fd);
@@ -62,6 +69,7 @@ class WatchedTree {
   OwnedFd inotify_;
   ForkGuard fork_guard_;
   bool has_ancestor_event_ = false;
+  std::string kept_events_;  // The records that skip_helper_events() has read but not handled.
   // The directories that are still to be scanned. budget_ also limits the length of this queue.
   std::deque<Path> unscanned_{Path()};
   std::map<std::string, int> watches_;  // The watch descriptor of each path.

@@ -42,6 +42,16 @@ BlockConfig block_config(const Config& settings, const FileSystemTraits& traits,
   return blocks;
 }
 
+HardLinkCheck::Probes version_probes(const LocalRoot& root) {
+  return {.file = [&root](PathView file, bool may_block) { return root.version_hash(root.fd(), file, may_block); },
+          .directory = [&root](PathView dir, bool may_block) -> HardLinkCheck::VersionProbe {
+            const auto opened = std::make_shared<OwnedFd>(root.open_for_lookups(root.fd(), dir, may_block));
+            return [&root, opened](PathView file, bool blocking) {
+              return *opened ? root.version_hash(opened->get(), file, blocking) : std::nullopt;
+            };
+          }};
+}
+
 std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& log, const Path& mount) {
   return [log, mount](PathView path) {
     constexpr std::string_view kReason =
@@ -76,9 +86,9 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   } else if (services.local_root != nullptr) {
     // The backend owns the root, and outlives the cache that is in front of it.
-    config.probe_version = [root = services.local_root](PathView file, bool may_block) {
-      return root->version_hash(file, may_block);
-    };
+    config.version_probes = version_probes(*services.local_root);
+    // A cache disk or a server is no faster than the local directory, so only the memory may get the files of a grep.
+    config.grep_keeps_small_files = !mount.config.cached_grep && provider.zero_copy && !provider.outlives_process;
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   config.object_locks = {mount.backend, services.object_locks};

@@ -75,6 +75,10 @@ void ReopeningFileSystem::prepare(Operation operation) {
   reopen_if_outdated();
 }
 
+void ReopeningFileSystem::handle_own_events(const ReopenableParts& parts) {
+  if (parts.watch != nullptr) parts.watch->handle_own_events();
+}
+
 bool ReopeningFileSystem::try_catch_up(const ReopenableParts& parts) const {
   if (!parts.file_system->enabled()) return false;
   if (parts.watch != nullptr) {

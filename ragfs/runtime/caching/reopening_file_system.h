@@ -65,7 +65,10 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
 
   auto forward(Operation operation, const Context&, const auto& call) {
     if (!may_hit(operation) || root_ != nullptr || is_inherited_.load(std::memory_order_acquire)) prepare(operation);
-    return call(*parts_.pin()->file_system);
+    const Pin parts = parts_.pin();
+    auto result = call(*parts->file_system);
+    if (operation == Operation::write || operation == Operation::remove) handle_own_events(*parts);
+    return result;
   }
   auto try_forward(Operation, const auto& call) {
     const Pin parts = parts_.pin();
@@ -79,6 +82,7 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
            operation == Operation::glob || operation == Operation::grep;
   }
   void prepare(Operation operation);
+  static void handle_own_events(const ReopenableParts& parts);
   // Whether a non-blocking call may use `parts`.
   bool is_ready(const ReopenableParts& parts) const {
     return parts.file_system != nullptr && (root_ == nullptr || try_catch_up(parts));

@@ -23,6 +23,7 @@ class TreeWatch {
   const std::string& directory() const { return directory_; }
   DirectoryWatcher::Progress catch_up(int64_t timeout_ms) { return watcher_.catch_up(timeout_ms); }
   DirectoryWatcher::Progress try_catch_up() { return watcher_.try_catch_up(); }
+  void handle_own_events() { watcher_.handle_own_events(); }
   bool is_watching() const { return watcher_.is_watching(); }
 
  private:

@@ -41,6 +41,7 @@ Durability durability_of(const MountConfig& mount) {
 Result<std::shared_ptr<Backend>> open_localfs(const MountConfig& mount) {
   LocalConfig config;
   config.root_dir = mount.local_dir;
+  config.closes_in_background = true;
   config.durability = durability_of(mount);
   RAGFS_ASSIGN_OR_RETURN(auto mount_path, Path::parse(mount.path));
   config.mount_path = std::move(mount_path);
