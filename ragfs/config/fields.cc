@@ -79,7 +79,8 @@ const Section& mount_fields() {
               .help(
                   "Run `grep` on cached listings and read its files through the cache. If false, it reads the backend "
                   "and nothing is added to the cache; localfs still uses files that are cached in memory. The results "
-                  "are the same. Default: true for s3fs, and for sqlfs except in a single command or with `shared`."),
+                  "are the same. Default: true for s3fs, and for sqlfs except in a single command or with `shared`. "
+                  "If unset, localfs adds only small files to the memory."),
           section_list("backups", &MountConfig::backups, backup_fields()),
           field("backup_compare_ms", &MountConfig::backup_compare_ms)
               .help("Pause between two comparisons of the whole mount with each backup. They find outside changes, and "
