@@ -11,7 +11,7 @@ from harness.workers import OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
-OPERATIONS = 900
+MESSAGES = 300
 WORKLOAD = f"""
 import json, sys
 from harness import stand_in
@@ -20,7 +20,7 @@ import ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={{"service_name": "s", "pathlock": {{"provider": "memory"}}}})
 client.mount("queuefs", "/queue", {{"backend": "sqlite", "db_path": sys.argv[1]}})
 client.mkdir("/queue/q")
-for _ in range({OPERATIONS // 3}):
+for _ in range({MESSAGES}):
     client.write("/queue/q/enqueue", b"message")
     client.write("/queue/q/ack", json.loads(client.read("/queue/q/dequeue"))["id"].encode())
 """
@@ -49,6 +49,7 @@ def count_syncs(module: Path, config: dict | None = None) -> int:
 
 def test_queue_follows_the_durability_setting(upstream_module):
     atomic, in_upstream = count_syncs(OURS, {"python": {"durability": "atomic"}}), count_syncs(upstream_module)
-    print(f"syncs for {OPERATIONS} operations: {atomic}; upstream: {in_upstream}")
+    print(f"syncs for {MESSAGES} messages: {atomic}; upstream: {in_upstream}")
     assert 0 < atomic <= in_upstream + 5
-    assert count_syncs(OURS) >= OPERATIONS
+    # An enqueue and an ack are synced. A dequeue is not, because a restart delivers its message again anyway.
+    assert 2 * MESSAGES <= count_syncs(OURS) <= 2 * MESSAGES + atomic + 20

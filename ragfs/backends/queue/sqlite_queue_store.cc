@@ -142,6 +142,10 @@ class SqliteQueueStore final : public QueueStore {
   Result<void> acknowledge(std::string_view queue, std::string_view id) override;
 
  private:
+  // Whether a commit must survive a power cut. The changes of a message's state need not: after a restart, every
+  // unacknowledged message is pending again. A lost commit cannot damage the database, because it is in WAL mode.
+  enum class Commit : uint8_t { durable, may_be_lost };
+
   static Result<std::unique_ptr<Connection>> connect(const QueueConfig& config);
   static Result<QueryResult> run(Connection& connection, std::string_view statement,
                                  std::initializer_list<Param> params) {
@@ -154,7 +158,7 @@ class SqliteQueueStore final : public QueueStore {
   Result<QueryResult> query(std::string_view statement, std::initializer_list<Param> params);
   // Runs `operation` in a transaction and commits if it succeeds.
   template <typename Operation>
-  std::invoke_result_t<Operation, Connection&> transact(Operation operation);
+  std::invoke_result_t<Operation, Connection&> transact(Operation operation, Commit commit = Commit::durable);
   // Like check_exists(), inside a transaction.
   static Result<void> require(Connection& connection, std::string_view queue);
   // Makes the messages of ended consumers pending again. Does nothing within kRecoveryIntervalMs of its last run.
@@ -195,9 +199,13 @@ Result<QueryResult> SqliteQueueStore::query(std::string_view statement, std::ini
 }
 
 template <typename Operation>
-std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation) {
+std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation, Commit commit) {
   return with_connection(
       /*for_writing=*/true, [&](Connection& connection) -> std::invoke_result_t<Operation, Connection&> {
+        if (config_.durability == Durability::sync) {
+          RAGFS_RETURN_IF_ERROR(
+              connection.script(sql::synchronous_pragma(commit == Commit::durable), Deadline::never()));
+        }
         RAGFS_ASSIGN_OR_RETURN(auto transaction,
                                sql::Transaction::begin(connection, kBeginImmediate, Deadline::never()));
         auto result = operation(connection);
@@ -267,13 +275,13 @@ Result<void> SqliteQueueStore::recover() {
                                {cutoff_secs}));
   for (const sql::Row& row : consumers.rows) {
     if (!consumers_.has_ended(row.front().number)) continue;
-    const auto recovered = transact([&](Connection& connection) {
+    const auto make_pending = [&](Connection& connection) {
       return run(connection,
                  "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL, consumer = NULL "
                  "WHERE status = 'processing' AND consumer = ? AND processing_started_at <= ?",
                  {row.front().number, cutoff_secs});
-    });
-    RAGFS_RETURN_IF_ERROR(recovered);
+    };
+    RAGFS_RETURN_IF_ERROR(transact(make_pending, Commit::may_be_lost));
   }
   return {};
 }
@@ -370,7 +378,7 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
 Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queue) {
   RAGFS_ASSIGN_OR_RETURN(const int64_t consumer, consumers_.own_id());
   RAGFS_RETURN_IF_ERROR(recover());
-  const auto text = transact([&](Connection& connection) -> Result<std::optional<std::string>> {
+  const auto take_next = [&](Connection& connection) -> Result<std::optional<std::string>> {
     RAGFS_RETURN_IF_ERROR(require(connection, queue));
     const int64_t now_secs = Clock::system().wall_ns() / kNsPerSec;
     RAGFS_ASSIGN_OR_RETURN(auto overdue, take_overdue(connection, queue, now_secs, consumer));
@@ -384,7 +392,8 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queu
             {now_secs, consumer, queue}));
     if (taken.rows.empty()) return std::nullopt;
     return std::move(taken.rows.front().front().text);
-  });
+  };
+  const auto text = transact(take_next, Commit::may_be_lost);
   RAGFS_RETURN_IF_ERROR(text);
   if (!*text) return std::nullopt;
   // Parse after the commit, so that a malformed row stays in "processing" and does not block the queue.
@@ -423,16 +432,16 @@ Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view qu
 }
 
 Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
-  RAGFS_RETURN_IF_ERROR(check_exists(queue));
   RAGFS_RETURN_IF_ERROR(recover());
-  RAGFS_ASSIGN_OR_RETURN(
-      const auto rows,
-      query("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue}));
-  QueueStatus status;
-  for (const sql::Row& row : rows.rows) {
-    (row[0].text == "processing" ? status.processing : status.pending) += static_cast<uint64_t>(row[1].number);
-  }
-  return status;
+  RAGFS_ASSIGN_OR_RETURN(const auto counts,
+                         query("SELECT (SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1), "
+                               "(SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1 AND status = 'processing') "
+                               "FROM queue_metadata WHERE queue_name = ?1",
+                               {queue}));
+  if (counts.rows.empty()) return queue_not_found(queue);
+  const auto all = static_cast<uint64_t>(counts.rows.front()[0].number);
+  const auto processing = static_cast<uint64_t>(counts.rows.front()[1].number);
+  return QueueStatus{.pending = all - processing, .processing = processing};
 }
 
 Result<void> SqliteQueueStore::clear(std::string_view queue) {
