@@ -24,7 +24,7 @@ target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openvik
 ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
 # The package ragfs_asyncio is copied next to the module, so that both can be imported from the build directory.
-foreach(file __init__.py _inline.py openviking.py py.typed)
+foreach(file __init__.py _inline.py _queues.py openviking.py py.typed)
   configure_file(ragfs_asyncio/${file} ragfs_asyncio/${file} COPYONLY)
   install(FILES ragfs_asyncio/${file} DESTINATION ragfs_asyncio COMPONENT python EXCLUDE_FROM_ALL)
 endforeach()

@@ -1,4 +1,4 @@
-"""Makes OpenViking answer memory hits on its event loops (docs/guides/openviking.md).
+"""Makes OpenViking answer memory hits on its event loops, and start queued jobs at once (docs/guides/openviking.md).
 
 OpenViking passes its file system calls to AsyncAGFSClient.run(), which always uses a thread. install() wraps that
 method. Every call that has no inline variant, such as a write, still goes through OpenViking's code.
@@ -10,6 +10,7 @@ import logging
 import sys
 from typing import Any
 
+from . import _queues
 from ._inline import has_inline_variant, run_method
 
 __all__ = ["SUPPORTED_VERSIONS", "install"]
@@ -45,9 +46,12 @@ def install() -> bool:
 
     @functools.wraps(run_on_thread)
     async def run(self: Any, method_name: str, /, *args: Any, **kwargs: Any) -> Any:
+        call = functools.partial(run_on_thread, self, method_name, *args, **kwargs)
+        if work := _queues.run(self._client, method_name, args, kwargs, call):
+            return await work
         if has_inline_variant(self._client, method_name):
             return await run_method(self._client, method_name, args, kwargs)
-        return await run_on_thread(self, method_name, *args, **kwargs)
+        return await call()
 
     setattr(run, "answers_hits_inline", True)
     client_class.run = run
