@@ -245,8 +245,8 @@ py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
       with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.show_file(reference, *path, max_bytes); });
   py::dict out;
   out["oid"] = file.oid;
-  out["size"] = file.content.size();
-  out["bytes"] = bytes_object(file.content);
+  out["size"] = file.blob->data.size();
+  out["bytes"] = bytes_object(file.blob->data);
   return out;
 }
 

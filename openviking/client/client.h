@@ -13,6 +13,7 @@
 #include "openviking/client/client_reader.h"
 #include "openviking/client/client_writer.h"
 #include "openviking/client/options.h"
+#include "openviking/snapshots/git_object_cache.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/admin/control_socket.h"
 #include "ragfs/runtime/instance.h"
@@ -40,6 +41,8 @@ class Client {
   // The S3 backend that stores OpenViking's Git snapshots (git_options.h). It is not mounted.
   // Requires options().git.s3. Holds an error if those settings are unusable.
   const ClientResult<std::shared_ptr<Backend>>& git_s3fs() const { return git_s3fs_; }
+  // The objects that were read from that backend.
+  GitObjectCache& git_objects() { return git_objects_; }
 
   // Closes the control socket and the cache, and stops renewing locks in the background. File operations continue to
   // work. Idempotent.
@@ -58,6 +61,7 @@ class Client {
   ClientWriter writer_;
   std::shared_ptr<MetricsEndpoint> metrics_;  // may be nullptr
   ClientResult<std::shared_ptr<Backend>> git_s3fs_;
+  GitObjectCache git_objects_;
   std::atomic<bool> closed_{false};
 };
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <set>
 #include <utility>
 
@@ -143,10 +144,14 @@ ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx
       const std::string& prefix = options.s3->prefix;
       const std::string key_prefix = fmt::format("{}{}{}/", prefix, prefix.empty() ? "" : "/", ctx.account);
       RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> backend, client.git_s3fs());
-      return GitSnapshots(client, uncached, s3_git_storage(ctx, *backend, key_prefix));
+      GitObjectCache* const cache = client.options().cache_enabled ? &client.git_objects() : nullptr;
+      return GitSnapshots(client, uncached, GitStore(s3_git_storage(ctx, *backend, key_prefix), cache, ctx.account));
     }
   }
-  return GitSnapshots(client, uncached, local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account)));
+  const Durability durability = parse_durability(client.options().config.python.durability).value_or(Durability::sync);
+  auto storage =
+      local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account), PosixFiles::system(), durability);
+  return GitSnapshots(client, uncached, GitStore(std::move(storage)));
 }
 
 std::string GitSnapshots::client_path(std::string_view path) const {
@@ -500,8 +505,8 @@ ClientResult<SnapshotFile> GitSnapshots::show_file(const std::string& reference,
   RAGFS_ASSIGN_OR_RETURN(const auto entry, store_.find(commit.tree, path));
   if (!entry) return fail_with("AGFSPathNotFoundError", "path not found in tree: " + path);
   if (entry->is_dir()) return fail_with("AGFSInvalidOperationError", "path is a directory, not a file: " + path);
-  RAGFS_ASSIGN_OR_RETURN(auto content, store_.read_file(entry->oid, max_bytes));
-  return SnapshotFile{entry->oid, std::move(content)};
+  RAGFS_ASSIGN_OR_RETURN(auto blob, store_.read_file(entry->oid, max_bytes));
+  return SnapshotFile{entry->oid, std::move(blob)};
 }
 
 ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& reference, uint64_t limit,
@@ -533,15 +538,30 @@ ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& refere
   }
 }
 
+ClientResult<std::pair<GitCommit, GitCommit>> GitSnapshots::resolve_both(const std::string& first,
+                                                                         const std::string& second) {
+  RAGFS_ASSIGN_OR_RETURN(auto other, open(client_, ctx_));  // a GitStore serves only one thread
+  std::array<ClientResult<GitCommit>, 2> commits;
+  parallel_for("ragfs-git-io", 2, client_.options().git.s3 ? 2 : 1,
+               [&](size_t i) { commits[i] = i == 0 ? store_.resolve(first) : other.store_.resolve(second); });
+  RAGFS_RETURN_IF_ERROR(commits[0]);
+  RAGFS_RETURN_IF_ERROR(commits[1]);
+  return std::pair(*std::move(commits[0]), *std::move(commits[1]));
+}
+
 ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
     const std::optional<std::string>& base, const std::string& head, const std::vector<std::string>& directories) {
   RAGFS_RETURN_IF_ERROR(check_git_paths(directories));
   std::optional<GitCommit> before;
+  std::optional<GitCommit> after;
   if (base) {
-    RAGFS_ASSIGN_OR_RETURN(auto commit, store_.resolve(*base));
-    before = std::move(commit);
+    RAGFS_ASSIGN_OR_RETURN(auto both, resolve_both(*base, head));
+    before = std::move(both.first);
+    after = std::move(both.second);
+  } else {
+    RAGFS_ASSIGN_OR_RETURN(auto commit, store_.resolve(head));
+    after = std::move(commit);
   }
-  RAGFS_ASSIGN_OR_RETURN(const auto after, store_.resolve(head));
   std::vector<std::pair<std::string, std::string>> out;
   std::set<std::string> seen;  // the directories may be nested
   for (const std::string& directory : directories) {

@@ -55,7 +55,7 @@ struct RestoreResult {
 
 struct SnapshotFile {
   Oid oid;
-  std::string content;
+  SharedGitObject blob;
 };
 
 class GitSnapshots {
@@ -89,9 +89,11 @@ class GitSnapshots {
   class StallDetector;
   using FileList = std::vector<std::pair<std::string, Oid>>;
 
-  GitSnapshots(Client& client, Context ctx, std::unique_ptr<GitStorage> storage)
-      : client_(client), ctx_(std::move(ctx)), store_(std::move(storage)) {}
+  GitSnapshots(Client& client, Context ctx, GitStore store)
+      : client_(client), ctx_(std::move(ctx)), store_(std::move(store)) {}
 
+  // Resolves two references. On S3, their requests run in parallel.
+  ClientResult<std::pair<GitCommit, GitCommit>> resolve_both(const std::string& first, const std::string& second);
   // Returns the client's path of a file of the account.
   std::string client_path(std::string_view path) const;
   // Returns the attributes of each file at and below `paths`. A path that does not exist is listed with size 0;

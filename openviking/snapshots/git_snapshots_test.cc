@@ -79,7 +79,7 @@ TEST_F(GitSnapshotsTest, ReadsPackedObjects) {
   ASSERT_FALSE(std::filesystem::exists(object_file(first->oid)));
   put("notes/b.md", "two");
   ASSERT_TRUE(commit().has_value());
-  EXPECT_EQ(git().show_file(first->oid.substr(0, 6), "notes/a.md", 3).value().content, "one");
+  EXPECT_EQ(git().show_file(first->oid.substr(0, 6), "notes/a.md", 3).value().blob->data, "one");
   EXPECT_EQ(git().show_file(kBranch, "notes/a.md", 2).error().type, "AGFSResourceExhaustedError");
 }
 
@@ -91,7 +91,7 @@ TEST_F(GitSnapshotsTest, ReadsThePackedCopyOfATruncatedObject) {
   const std::filesystem::path file = object_file(*hash_object("blob", "one"));
   std::filesystem::create_directories(file.parent_path());
   std::ofstream(file) << encode_loose_object("blob", "one")->substr(0, 5);
-  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().content, "one");
+  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().blob->data, "one");
 }
 
 TEST_F(GitSnapshotsTest, CommitReplacesAnObjectThatAPowerFailureTruncated) {
@@ -100,7 +100,7 @@ TEST_F(GitSnapshotsTest, CommitReplacesAnObjectThatAPowerFailureTruncated) {
   std::ofstream(file) << encode_loose_object("blob", "one")->substr(0, 5);
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
-  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().content, "one");
+  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().blob->data, "one");
 }
 
 TEST(LooseObjectTest, DamageIsDetected) {
@@ -193,6 +193,13 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
   ASSERT_TRUE(to_missing_path.has_value());
   EXPECT_TRUE(to_missing_path->failed_deletes.empty());
   EXPECT_EQ(get("notes"), "a file");
+}
+
+TEST_F(GitSnapshotsTest, DurabilityNoneOmitsTheSyncs) {
+  FaultyFiles files;
+  files.add(FaultyFiles::Fault("syncfs", EIO));
+  GitStore store(local_git_storage(dir_ / "acme", files, Durability::none));
+  EXPECT_TRUE(store.advance(kBranch, std::nullopt, {}, {"N", "n@e", 0}, "message").has_value());
 }
 
 }  // namespace

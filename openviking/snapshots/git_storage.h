@@ -17,6 +17,7 @@
 #include "openviking/snapshots/git_objects.h"
 #include "ragfs/base/posix_files.h"
 #include "ragfs/context.h"
+#include "ragfs/durability.h"
 
 namespace ragfs {
 class Backend;
@@ -67,8 +68,9 @@ class GitStorage {
                                                 const std::optional<Oid>& actual);
 };
 
-// `directory` need not exist yet.
-std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files = PosixFiles::system());
+// `directory` need not exist yet. With Durability::none, swap_ref() makes nothing durable.
+std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files = PosixFiles::system(),
+                                              Durability durability = Durability::sync);
 // Uses the bucket and the connections of the s3fs backend `s3fs`, which must outlive the result. All keys start with
 // `key_prefix`, which ends with '/'. Defined only if feature::kS3 is built.
 std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const Backend& s3fs, std::string key_prefix);

@@ -49,17 +49,20 @@ ClientResult<GitCommit> GitStore::head(const std::string& name) { return existin
 
 ClientResult<GitCommit> GitStore::resolve(const std::string& reference) {
   if (reference.size() >= kMinOidPrefixDigits && is_hex(reference)) {
-    return reference.size() == kOidDigits ? commit(lower_case_oid(reference)) : resolve_abbreviation(reference);
+    if (reference.size() != kOidDigits) return resolve_abbreviation(reference);
+    const Oid oid = lower_case_oid(reference);
+    RAGFS_ASSIGN_OR_RETURN(const auto objects, storage_->read_objects({&oid, 1}, UINT64_MAX));
+    return parse_commit(objects.front());
   }
   return reference.starts_with("refs/") ? existing_commit_at_ref(reference) : head(reference);
 }
 
 ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& reference) {
   RAGFS_ASSIGN_OR_RETURN(const auto oids, storage_->find_objects(lower_case_oid(reference)));
-  RAGFS_ASSIGN_OR_RETURN(const auto objects, storage_->read_objects(oids, UINT64_MAX));
+  RAGFS_ASSIGN_OR_RETURN(const auto objects, read_objects(oids));
   std::set<Oid> commits;
   for (size_t i = 0; i < oids.size(); ++i) {
-    if (objects[i].type == "commit") commits.insert(oids[i]);
+    if (objects[i]->type == "commit") commits.insert(oids[i]);
   }
   if (commits.size() == 1) return commit(*commits.begin());
   if (commits.size() > 1) {
@@ -72,19 +75,36 @@ ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& refere
   return *std::move(same_name);
 }
 
-ClientResult<GitObject> GitStore::read_object(const Oid& oid, uint64_t max_bytes) {
-  RAGFS_ASSIGN_OR_RETURN(auto objects, storage_->read_objects({&oid, 1}, max_bytes));
-  return std::move(objects.front());
+ClientResult<std::vector<SharedGitObject>> GitStore::read_objects(std::span<const Oid> oids, uint64_t max_bytes) {
+  std::vector<SharedGitObject> objects;
+  std::vector<Oid> missing;
+  for (const Oid& oid : oids) {
+    objects.push_back(cache_ == nullptr ? nullptr : cache_->find(account_, oid));
+    if (objects.back() == nullptr) {
+      missing.push_back(oid);
+    } else {
+      RAGFS_RETURN_IF_ERROR(check_object_size(objects.back()->data.size(), max_bytes));
+    }
+  }
+  if (missing.empty()) return objects;
+  RAGFS_ASSIGN_OR_RETURN(auto fetched, storage_->read_objects(missing, max_bytes));
+  auto next = fetched.begin();
+  for (size_t i = 0; i < oids.size(); ++i) {
+    if (objects[i] != nullptr) continue;
+    objects[i] = std::make_shared<const GitObject>(std::move(*next++));
+    if (cache_ != nullptr) cache_->insert(account_, oids[i], objects[i]);
+  }
+  return objects;
 }
 
 ClientResult<GitCommit> GitStore::commit(const Oid& oid) {
-  RAGFS_ASSIGN_OR_RETURN(const auto object, read_object(oid));
-  return parse_commit(object);
+  RAGFS_ASSIGN_OR_RETURN(const auto objects, read_objects({&oid, 1}));
+  return parse_commit(*objects.front());
 }
 
-ClientResult<std::string> GitStore::read_file(const Oid& oid, uint64_t max_bytes) {
-  RAGFS_ASSIGN_OR_RETURN(auto object, read_object(oid, max_bytes));
-  return std::move(object.data);
+ClientResult<SharedGitObject> GitStore::read_file(const Oid& oid, uint64_t max_bytes) {
+  RAGFS_ASSIGN_OR_RETURN(auto objects, read_objects({&oid, 1}, max_bytes));
+  return std::move(objects.front());
 }
 
 ClientResult<std::vector<std::shared_ptr<const GitTree>>> GitStore::read_trees(const std::vector<Oid>& oids) {
@@ -95,9 +115,9 @@ ClientResult<std::vector<std::shared_ptr<const GitTree>>> GitStore::read_trees(c
   std::vector<Oid> missing;
   std::ranges::copy_if(oids, std::back_inserter(missing), [&](const Oid& oid) { return !trees_.contains(oid); });
   if (!missing.empty()) {
-    RAGFS_ASSIGN_OR_RETURN(const auto objects, storage_->read_objects(missing, UINT64_MAX));
+    RAGFS_ASSIGN_OR_RETURN(const auto objects, read_objects(missing));
     for (size_t i = 0; i < missing.size(); ++i) {
-      RAGFS_ASSIGN_OR_RETURN(auto tree, parse_tree(objects[i]));
+      RAGFS_ASSIGN_OR_RETURN(auto tree, parse_tree(*objects[i]));
       cached_entries_ += tree.size();
       trees_[missing[i]] = std::make_shared<const GitTree>(std::move(tree));
     }

@@ -1,6 +1,7 @@
 // GitStore: the branches, commits and trees of one account, on top of a GitStorage.
 //
 // It reads only the trees that a call needs, and batches objects so that S3 transfers them in parallel.
+// With a cache, branch(), head() and resolve() still ask the storage, so they fail once its data has been deleted.
 // git_snapshots.h decides which files are stored.
 // Errors of all methods: those of GitStorage and check_git_ref().
 // Thread-safety: use an object from one thread only.
@@ -10,11 +11,13 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "openviking/snapshots/git_object_cache.h"
 #include "openviking/snapshots/git_storage.h"
 
 namespace ragfs::openviking {
@@ -26,7 +29,9 @@ using GitChanges = std::map<std::string, std::optional<Oid>>;
 
 class GitStore {
  public:
-  explicit GitStore(std::unique_ptr<GitStorage> storage) : storage_(std::move(storage)) {}
+  // `cache` may be nullptr. Otherwise it must outlive this object, and keeps the objects under the name `account`.
+  explicit GitStore(std::unique_ptr<GitStorage> storage, GitObjectCache* cache = nullptr, std::string account = "")
+      : storage_(std::move(storage)), cache_(cache), account_(std::move(account)) {}
   GitStorage& storage() { return *storage_; }
 
   // Returns the head of a branch, or nothing if the branch does not exist.
@@ -43,7 +48,7 @@ class GitStore {
   // Returns all files below a tree. `prefix` is put in front of each path.
   ClientResult<GitFiles> files(const Oid& tree, const std::string& prefix = "");
   // Errors: AGFSResourceExhaustedError if the blob is larger than `max_bytes`.
-  ClientResult<std::string> read_file(const Oid& oid, uint64_t max_bytes = UINT64_MAX);
+  ClientResult<SharedGitObject> read_file(const Oid& oid, uint64_t max_bytes = UINT64_MAX);
 
   // Adds a blob whose ID is `oid`. It may stay in memory until advance().
   ClientResult<void> add_file(const Oid& oid, std::string_view content) { return add_object(oid, "blob", content); }
@@ -56,7 +61,8 @@ class GitStore {
   ClientResult<std::optional<GitCommit>> commit_at_ref(const std::string& ref);
   ClientResult<GitCommit> existing_commit_at_ref(const std::string& ref);
   ClientResult<GitCommit> resolve_abbreviation(const std::string& reference);
-  ClientResult<GitObject> read_object(const Oid& oid, uint64_t max_bytes = UINT64_MAX);
+  // Like GitStorage::read_objects(), through the cache.
+  ClientResult<std::vector<SharedGitObject>> read_objects(std::span<const Oid> oids, uint64_t max_bytes = UINT64_MAX);
   // Returns the trees in the order of `oids`.
   ClientResult<std::vector<std::shared_ptr<const GitTree>>> read_trees(const std::vector<Oid>& oids);
 
@@ -71,6 +77,8 @@ class GitStore {
   ClientResult<void> flush();
 
   std::unique_ptr<GitStorage> storage_;
+  GitObjectCache* cache_;
+  std::string account_;
   std::map<Oid, std::shared_ptr<const GitTree>> trees_;  // a bounded cache
   size_t cached_entries_ = 0;                            // directory entries of all trees in `trees_`
   std::vector<LooseObject> unwritten_;

@@ -4,7 +4,8 @@
 // replace a file that a power failure has truncated.
 //
 // Objects are written without a sync. swap_ref() calls syncfs() twice: before it renames the new ref into place, so
-// that a ref never points to objects that are not durable, and afterwards, to make the rename durable.
+// that a ref never points to objects that are not durable, and afterwards, to make the rename durable. Only
+// Durability::none omits both.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <string.h>
@@ -72,7 +73,8 @@ int lock_exclusively(WriteOnlyLock& lock) {
 
 class LocalGitStorage final : public GitStorage {
  public:
-  LocalGitStorage(std::string directory, PosixFiles& files) : directory_(std::move(directory)), files_(files) {}
+  LocalGitStorage(std::string directory, PosixFiles& files, Durability durability)
+      : directory_(std::move(directory)), files_(files), durability_(durability) {}
   ~LocalGitStorage() override {
     if (packs_ == nullptr) return;
     const Libgit2Scope scope;
@@ -148,7 +150,7 @@ class LocalGitStorage final : public GitStorage {
     RAGFS_ASSIGN_OR_RETURN(const auto current, read_ref(ref));
     if (current != before) return ref_moved(ref, before, current);
     int error = write_ref(path, after + "\n", file_system_kind(files_, dir.get()));
-    if (error == 0) error = retry_interrupted([&] { return files_.syncfs(dir.get()); });
+    if (error == 0) error = sync_file_system(dir.get());
     if (error < 0) return ref_store_error(describe_errno(path, error));
     return {};
   }
@@ -172,6 +174,10 @@ class LocalGitStorage final : public GitStorage {
       (void)files_.mkdirat(AT_FDCWD, directory_.c_str(), S_IRWXU);  // the next step reports an error
     }
     return create_parent_directories(path);
+  }
+
+  int sync_file_system(int fd) {
+    return durability_ == Durability::none ? 0 : retry_interrupted([&] { return files_.syncfs(fd); });
   }
 
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", directory_, name); }
@@ -208,7 +214,7 @@ class LocalGitStorage final : public GitStorage {
     // syncfs may not reach the server.
     const bool is_local = file_system_kind(files_, fd.get()) == FileSystemKind::local;
     if (error == 0 && !is_local) error = retry_interrupted([&] { return files_.fsync(fd.get()); });
-    if (error == 0 && sync_first) error = retry_interrupted([&] { return files_.syncfs(fd.get()); });
+    if (error == 0 && sync_first) error = sync_file_system(fd.get());
     if (error == 0) error = fd.close();
     if (error == 0 && ::rename(staged.c_str(), path.c_str()) != 0) error = -errno;
     if (error < 0) ::unlink(staged.c_str());
@@ -275,13 +281,14 @@ class LocalGitStorage final : public GitStorage {
 
   const std::string directory_;
   PosixFiles& files_;
+  const Durability durability_;
   Libgit2Ptr<git_odb, git_odb_free> packs_;  // opened on first use
 };
 
 }  // namespace
 
-std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files) {
-  return std::make_unique<LocalGitStorage>(std::move(directory), files);
+std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files, Durability durability) {
+  return std::make_unique<LocalGitStorage>(std::move(directory), files, durability);
 }
 
 }  // namespace ragfs::openviking

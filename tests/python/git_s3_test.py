@@ -1,5 +1,7 @@
 """Snapshots in S3: upstream's layout and results, concurrent commits, and failing requests."""
 
+import json
+
 import pytest
 
 from harness import git_checks
@@ -8,6 +10,7 @@ from harness.s3_proxy import S3Proxy, empty_reply
 from harness.s3_servers import KEY, SECRET
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import run
+from harness.workers import run_python
 
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
@@ -187,3 +190,49 @@ def test_settings(minio, tmp_path):
     assert requests[0].headers["host"].startswith("tree.localhost:")
     assert requests[-1].target == "/.ovgit/acme/refs/heads/main"
     assert "/eu-west-9/" in requests[0].headers["authorization"]
+
+
+REPEATED_READS = """
+import json, sys
+from harness.git_client import AUTHOR, MAIN, failure, open_client, put
+from harness.s3_proxy import S3Proxy, empty_reply
+
+deleted = False
+with S3Proxy(sys.argv[1], lambda request, forward: empty_reply(404) if deleted else forward(request)) as proxy:
+    git = json.loads(sys.argv[2])
+    git["s3"]["endpoint"] = proxy.url
+    client, other = (open_client(git, sys.argv[3]) for _ in range(2))
+
+    def commit(text):
+        put(other, "d/f", text)
+        return other.git_commit(**AUTHOR, message="m")["commit_oid"]
+
+    def requests(method, **arguments):
+        # Returns the last part of the key of each request of a repeated call.
+        first = method(account="acme", **arguments)
+        proxy.requests.clear()
+        assert method(account="acme", **arguments) == first
+        return sorted(request.path.rpartition("/")[2] for request in proxy.requests)
+
+    other.ensure_parent_dirs("/local/acme/d/f", ctx={"account_id": "acme"})
+    old, _, _ = commit(b"one"), commit(b"two"), commit(b"three")
+    assert requests(client.git_log, branch="main", limit=10, paths=["d/f"]) == ["main"]
+    assert requests(client.git_show, target_ref="main", path="d/f") == ["main"]
+    assert requests(client.git_show, target_ref=old, path="d/f") == [old[2:]]
+    assert requests(client.git_diff_paths, base=old, head="main", paths=["d"]) == [old[2:], "main"]
+
+    show = {"account": "acme", "path": "d/f"}
+    commit(b"four")
+    assert client.git_show(**show, target_ref="main")["bytes"] == b"four"
+    assert "exceeds" in str(failure(client.git_show, **show, target_ref="main", max_blob_bytes=3))
+    assert "not found" in str(failure(client.git_show, account="stranger", target_ref=old))
+    deleted = True
+    for reference in (old, "main"):
+        assert "not found" in str(failure(client.git_show, **show, target_ref=reference))
+print("done")
+"""
+
+
+@pytest.mark.integration
+def test_a_repeated_read_requests_only_its_references(minio, tmp_path):
+    assert run_python("-c", REPEATED_READS, minio, json.dumps(in_s3(minio)), tmp_path) == "done"
