@@ -24,6 +24,7 @@ RATIOS = {
     "speedup": ("upstream", "ours"),
     "vs_redis": ("redis", "ours"),
     "default": ("upstream_default", "ours_default"),
+    "unsynced": ("upstream_default", "ours_unsynced"),
     "default_vs_redis": ("redis", "ours_default"),
     "over_floor": ("ours", "floor"),
 }
@@ -37,6 +38,10 @@ TARGETS = {
     "s3_paused_over_floor": "<= 1.3",
     "local_default_read_speedup": ">= 1.4",
     "local_default_write_speedup": ">= 0.95",
+    "local_import": ">= 1.3",
+    "local_message": ">= 0.9",
+    "local_message_unsynced": ">= 1",
+    "idle_cpu_over_upstream": "<= 0.5",
     "worst_speedup": ">= 0.9",
     "worst_control_error": "<= 0.05",
 }
@@ -46,6 +51,8 @@ PAUSE_S = 130  # more than twice revalidate_ms
 PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
 PAUSED_TREES = 5  # for each row
 HOLD_S = 2  # far longer than a warm request
+IDLE_ROW = "idle"  # has no request, so it is reported apart from ROWS
+IDLE_ROUND_S = 3
 
 
 def cold_rounds(backend: str, options) -> int:
@@ -107,6 +114,26 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
         }
         for ratio, (low, median, high) in speedups(measured, PAUSED_RATIOS).items():
             results[name]["ratios"][ratio], results[name]["spread"][ratio] = median, [low, high]
+
+
+def measure_idle(servers: Servers, options) -> dict:
+    """Compares the CPU time of the servers with default settings while they get no request."""
+    group = {name: servers.by_name[name] for name in RATIOS["default"] if name in servers.by_name}
+    if len(group) < len(RATIOS["default"]):
+        return {}
+    progress(f"local: {IDLE_ROW}")
+    for server in group.values():
+        server.wait_for_queues()
+    time.sleep(IDLE_ROUND_S)  # for the work that follows the last request
+    samples = {name: Samples() for name in group}
+    for _ in range(MIN_PLOTTED_ROUNDS * (1 if options.quick else 4)):
+        before_s = {name: server.cpu_s() for name, server in group.items()}
+        time.sleep(IDLE_ROUND_S)
+        for name, server in group.items():
+            samples[name].rounds_s.append((server.cpu_s() - before_s[name]) / IDLE_ROUND_S)
+    low, median, high = speedups(samples, {IDLE_ROW: RATIOS["default"][::-1]})[IDLE_ROW]
+    cpu_ms_per_s = {name: round(times.median_ms(), 2) for name, times in samples.items()}
+    return {"cpu_ms_per_s": cpu_ms_per_s, "over_upstream": median, "spread": [low, high]}
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
@@ -218,7 +245,8 @@ def trace_row(row: Row, backend: str, servers: Servers) -> None:
             print_trace(f"{backend} {row.name} {name} {state}", server, lambda: row.request(server, f"{row.name}0"))
 
 
-def run_backend(backend: str, rows: list[Row], options) -> dict:
+def run_backend(backend: str, rows: list[Row], options) -> tuple[dict, dict]:
+    """Returns the results of `rows`, and that of IDLE_ROW."""
     names = [name for name in options.servers if backend in VARIANTS[name].backends]
     trees = tree_names(backend, rows, options)
     results = {}
@@ -237,7 +265,8 @@ def run_backend(backend: str, rows: list[Row], options) -> dict:
                 results[row.name] = measure_row(row, backend, servers, options)
                 if backend == "s3" and row is last_warm:  # before the rows that add sessions
                     measure_paused(rows, servers, results, options)
-    return results
+        has_idle_row = backend == "local" and IDLE_ROW in options.rows and not options.trace
+        return results, measure_idle(servers, options) if has_idle_row else {}
 
 
 def print_backend(backend: str, results: dict) -> None:
@@ -261,7 +290,7 @@ def print_backend(backend: str, results: dict) -> None:
         )
 
 
-def summarize(results: dict) -> dict:
+def summarize(results: dict, idle: dict) -> dict:
     """Reduces the rows to the values of TARGETS and a few others. A value is None if none of its rows was run."""
 
     def rows(backend: str = "", kind: str = "", name: str = "") -> list[dict]:
@@ -295,6 +324,10 @@ def summarize(results: dict) -> dict:
             ratios("default", backend="local", name="session_add_message")
             + ratios("default", backend="local", name="session_create"),
         ),
+        "local_import": (min, ratios("default", backend="local", name="import")),
+        "local_message": (min, ratios("default", backend="local", name="session_add_message")),
+        "local_message_unsynced": (min, ratios("unsynced", backend="local", name="session_add_message")),
+        "idle_cpu_over_upstream": (max, [idle["over_upstream"]] if idle else []),
         "worst_speedup": (min, ratios("speedup")),
         "worst_default_speedup": (min, ratios("default")),
         "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")]),
@@ -309,10 +342,12 @@ def parse_options():
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
     )
-    parser.add_argument("--quick", action="store_true", help="finish in about 20 minutes, using fewer rounds")
+    parser.add_argument(
+        "--quick", action="store_true", help="use fewer rounds: about 20 minutes, or 4 with --backends local"
+    )
     for option, names in (
         ("backends", ["local", "s3"]),
-        ("rows", [row.name for row in ROWS]),
+        ("rows", [*(row.name for row in ROWS), IDLE_ROW]),
         ("servers", list(VARIANTS)),
     ):
         parser.add_argument(
@@ -340,19 +375,22 @@ def parse_options():
 def main() -> None:
     options = parse_options()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
-    rows, results = [row for row in ROWS if row.name in options.rows], {}
+    rows, results, idle = [row for row in ROWS if row.name in options.rows], {}, {}
     for backend in options.backends:
-        results[backend] = run_backend(backend, rows, options)
-        if not options.trace:
+        results[backend], its_idle = run_backend(backend, rows, options)
+        idle |= its_idle
+        if results[backend]:
             print_backend(backend, results[backend])
     if options.trace:
         return
-    summary = summarize(results)
+    if idle:
+        print_table("local: median milliseconds of CPU time per second", {IDLE_ROW: idle["cpu_ms_per_s"]})
+    summary = summarize(results, idle)
     print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))
     print_targets(summary, {key: TARGETS.get(key, "") for key in summary})
     if (summary["worst_control_error"] or 0) > 0.05:
         print("Identical servers differ by more than 5 % in a row. Repeat it with --rows, idle and without --quick.")
-    print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "rows": results}))
+    print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "idle": idle, "rows": results}))
 
 
 if __name__ == "__main__":

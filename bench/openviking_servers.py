@@ -1,9 +1,11 @@
 """The configurations of openviking-server that `bench/run openviking` compares."""
 
 import contextlib
+import ctypes
 import json
 import shutil
 import signal
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +29,7 @@ class Variant:
     ours: bool = False
     defaults: bool = False  # otherwise path locks are in memory, and writes are not synced
     backends: tuple[str, ...] = ("local", "s3")
+    unsynced: bool = False  # an exception to `defaults`
 
 
 VARIANTS = {
@@ -37,6 +40,9 @@ VARIANTS = {
     "floor": Variant("our module on memfs", ours=True),
     "upstream_default": Variant("upstream's module with default settings", defaults=True),
     "ours_default": Variant("our module with default settings", ours=True, defaults=True),
+    "ours_unsynced": Variant(
+        "the same with `durability: none`", ours=True, defaults=True, backends=("local",), unsynced=True
+    ),
 }
 
 
@@ -62,6 +68,12 @@ class BenchServer(Server):
         file.write_text(json.dumps(words))
         self.process.send_signal(signal.SIGUSR1)
         poll(lambda: self._is_ready() and not file.exists(), f"the command {words[0]}")
+
+    def cpu_s(self) -> float:
+        """The CPU time of all of the server's threads so far. /proc/PID/stat is too coarse for an idle server."""
+        clock = ctypes.c_int()
+        assert ctypes.CDLL(None).clock_getcpuclockid(self.process.pid, ctypes.byref(clock)) == 0
+        return time.clock_gettime(clock.value)
 
     def load_page_cache(self, tree: str) -> None:
         """Reads a local tree from outside the server. Upstream reads every file when it mounts, and we do not."""
@@ -117,7 +129,7 @@ class Servers:
             self._environments[variant.ours],
             self._work / name,
             {**settings, "storage": {"agfs": agfs}},
-            NO_SYNC if variant.ours and not variant.defaults else None,
+            NO_SYNC if variant.ours and (variant.unsynced or not variant.defaults) else None,
         )
         if proxy:
             server.requests, server.proxy = proxy.requests, proxy

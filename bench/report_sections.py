@@ -42,6 +42,10 @@ AGENT_SET_UPS = [
     ("S3, locks in memory", "s3", "s3_upstream"),
     ("a replica", "replica", "replica_upstream"),
 ]
+JOB_ROWS = [
+    Row("local speed-up of a message with `durability: none`", "local_message_unsynced"),
+    Row("CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
+]
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 
@@ -112,7 +116,7 @@ def openviking(result: dict) -> list[str]:
                 "time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
                 "s3_paused_over_floor",
             ),
-            *(row for row in WAIT_ROWS if row.key in result),
+            *(row for row in (*JOB_ROWS, *WAIT_ROWS) if row.key in result),
         ),
     ]
     return [
