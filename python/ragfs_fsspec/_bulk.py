@@ -8,6 +8,7 @@ import errno
 import glob
 import itertools
 import os
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -95,7 +96,8 @@ def concurrently(work: Callable[[Item], Value], items: Iterable[Item], may_overl
     """Like map(). The module releases the GIL, so the requests of the threads overlap."""
     remaining = iter(items)
     batch = list(itertools.islice(remaining, BATCH_SIZE))
-    if len(batch) < 2 or not may_overlap:
+    # Python refuses new tasks for a pool once the main thread has ended.
+    if len(batch) < 2 or not may_overlap or not threading.main_thread().is_alive():
         yield from map(work, itertools.chain(batch, remaining))
         return
     with ThreadPoolExecutor(THREADS, "ragfs") as pool:

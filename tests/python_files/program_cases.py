@@ -19,6 +19,7 @@ from upath import UPath
 from harness.command import succeeds, try_ragfs
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import read_tree
+from harness.support import ROOT
 
 
 def ragfs_fs(**options):
@@ -31,6 +32,12 @@ def test_pandas(root):
         frame.to_csv(url, index=False, storage_options={"root": root})
         assert pandas.read_csv(url, storage_options={"root": root}).equals(frame)
     assert Path(root, "data.csv").read_text() == "name,size\na,1\n记忆,2\n"
+
+
+def test_the_example_of_the_manual(capsys):
+    section = (ROOT / "docs/reference/python.md").read_text().partition("\n## fsspec\n")[2]
+    exec(section.partition("```python\n")[2].partition("```")[0], {})
+    assert capsys.readouterr().out.split() == ["['/tables/a.csv']", "name", "size", "0", "a.md", "3"]
 
 
 def test_universal_pathlib(root):
@@ -147,6 +154,11 @@ def test_worker_processes(fs, method):
     with multiprocessing.get_context(method).Pool(2) as pool:
         pool.starmap(append_line, [(fs, number) for number in range(20)])
     assert sorted(map(int, fs.cat("/log").split())) == list(range(20))
+
+
+def test_a_handler_at_exit_can_write_several_files(fs, root):
+    in_process(root, "import atexit; atexit.register(fs.pipe, {'/a': b'1', '/b': b'2'})")
+    assert fs.cat("/*") == {"/a": b"1", "/b": b"2"}
 
 
 def test_threads_share_one_tree(fs, root):
