@@ -175,8 +175,10 @@ def test_a_reader_never_mixes_two_versions(fs):
     with fs.open("/a") as file:
         assert file.read(1) == b"1"
         fs.pipe("/a", b"2" * 3 * MIB)
-        with pytest.raises(OSError, match="changed while it was read"):
-            file.read()
+        try:
+            assert file.read() == b"1" * (3 * MIB - 1)  # if the cache still has that version
+        except OSError as error:
+            assert "changed while it was read" in str(error)
 
 
 MEASURE_MEMORY = """

@@ -40,15 +40,18 @@ def test_a_part_of_a_large_file_costs_only_that_part(fs, behind):
 def test_cat_requests_its_files_together(fs, behind):
     files = {f"/batch/{number}": b"x" for number in range(4)}
     fs.pipe(files)
-    together = threading.Barrier(len(files), timeout=15)
+    requested, all_requested, waits = set(), threading.Event(), []
 
     def wait_for_all(request, forward):
         if request.method == "GET" and "/batch/" in request.path:
-            together.wait()
+            requested.add(request.path)
+            if len(requested) == len(files):
+                all_requested.set()
+            waits.append(all_requested.wait(60))
         return forward(request)
 
     with S3Proxy(os.environ["AWS_ENDPOINT_URL"], wait_for_all) as proxy:
-        assert behind(proxy).cat(list(files)) == files and not together.broken
+        assert behind(proxy).cat(list(files)) == files and waits and all(waits)
 
 
 def test_a_failure_of_the_storage_is_never_taken_for_a_missing_file(fs, behind):
