@@ -35,6 +35,11 @@ class S3SiblingReads : public S3TwoNodes {
     ASSERT_TRUE(core_->prefetch_executor()->wait_until_idle(Deadline::in_ms(60'000)));
   }
 
+  void list(const std::string& dir) {
+    EXPECT_TRUE(ours->read_dir(ctx, P(dir)));
+    ASSERT_TRUE(core_->prefetch_executor()->wait_until_idle(Deadline::in_ms(60'000)));
+  }
+
  private:
   std::shared_ptr<CacheCore> core_;
 };
@@ -48,6 +53,25 @@ TEST_F(S3SiblingReads, ArePrefetchedOnceInEitherDirection) {
   });
   EXPECT_EQ(requests, 2U * kFiles);
   EXPECT_EQ(ours->count(CacheCounter::file_miss), 4U) << "three in the first directory, and one in the next";
+}
+
+TEST_F(S3SiblingReads, ContinueInTheNextDirectoryIfThatWasListed) {
+  for (const char* dir : {"/", "/a", "/b"}) list(dir);
+  const uint64_t requests = count_requests([&] {
+    for (const char* dir : {"/a", "/b"}) {
+      for (int i = 0; i < kFiles; ++i) read(dir, i);
+    }
+  });
+  EXPECT_EQ(requests, 2U * kFiles);
+  EXPECT_EQ(ours->count(CacheCounter::file_miss), 3U);
+}
+
+TEST_F(S3SiblingReads, ListingsArePrefetchedWhileTheSubdirectoriesAreListedInTurn) {
+  for (int i = 0; i < kFiles; ++i) put(file("/c", i) + "/f", "text");
+  list("/c");
+  const uint64_t misses = ours->count(CacheCounter::directory_miss);
+  for (int i = 0; i < kFiles; ++i) list(file("/c", i));
+  EXPECT_EQ(ours->count(CacheCounter::directory_miss) - misses, 3U);
 }
 
 TEST_F(S3SiblingReads, AreNotPrefetchedForOccasionalReadsOrWithoutAListing) {

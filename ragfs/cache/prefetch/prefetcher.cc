@@ -129,7 +129,10 @@ void Prefetcher::on_listing_hit(PathView path) {
 
 void Prefetcher::on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options) {
   if (!predicts_ || throttled()) return;
-  if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
+  if (predicts_siblings_) {
+    siblings_.on_listing(id_of(path, ObjectKind::listing));
+    detect_sibling_listings(path, *listing);
+  }
   if (predicts_all_) enter_scope(path);
   if (!options.prefetch_abstracts) return;
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
@@ -186,8 +189,22 @@ void Prefetcher::detect_siblings(PathView path, bool was_prefetched) {
   if (!is_due || !may_read(path, ObjectKind::file) || !try_trigger(Trigger::sibling, path)) return;
   submit(PrefetchPriority::high, [this, at = Path(path)] { read_around(at, ObjectKind::file, Reason::sibling); });
   if (directory.is_root() || !siblings_.was_listed(id_of(directory.parent(), ObjectKind::listing))) return;
-  submit(PrefetchPriority::normal,
-         [this, at = Path(directory)] { read_around(at, ObjectKind::listing, Reason::listing); });
+  submit(PrefetchPriority::normal, [this, at = Path(directory)] {
+    read_first_file_after(at);
+    read_around(at, ObjectKind::listing, Reason::listing);
+  });
+}
+
+// The subdirectories of a directory are counted apart from its files, under the complement of its ID.
+void Prefetcher::detect_sibling_listings(PathView path, const std::vector<FileInfo>& entries) {
+  const uint64_t id = id_of(path, ObjectKind::listing);
+  if (!entries.empty() && entries.front().is_dir()) siblings_.on_listing(~id);  // directories are sorted first
+  if (path.is_root()) return;
+  const auto stride = static_cast<uint32_t>(executor_.config().max_objects / 2);
+  const uint64_t parent = ~id_of(path.parent(), ObjectKind::listing);
+  if (!siblings_.on_read(parent, id, /*was_prefetched=*/false, stride, now_ms())) return;
+  if (!try_trigger(Trigger::sibling, path)) return;
+  submit(PrefetchPriority::normal, [this, at = Path(path)] { read_around(at, ObjectKind::listing, Reason::sequence); });
 }
 
 void Prefetcher::continue_sequence(PathView path) {
@@ -314,12 +331,30 @@ void Prefetcher::read_around(PathView path, ObjectKind kind, Reason reason) {
     if (entry.name.starts_with('.') || !(wants_files ? is_small_file : is_plain_directory(entry))) return;
     if (auto sibling = child_path(path.parent(), entry.name)) items.push_back({*std::move(sibling), kind, reason});
   };
-  const size_t reach = wants_files ? executor_.config().max_objects : kListingsAhead;
+  const size_t reach = reason == Reason::listing ? kListingsAhead : executor_.config().max_objects;
   for (size_t distance = 1; distance <= reach && at < listing->size(); ++distance) {
     if (at + distance < listing->size()) add((*listing)[at + distance]);
     if (distance <= at) add((*listing)[at - distance]);
   }
   read_items(items, wants_files ? PrefetchPriority::high : PrefetchPriority::normal);
+}
+
+// The first read of that file then prefetches its siblings, while the program is still busy with it. Only a directory
+// that the program has already listed is likely to be its next.
+void Prefetcher::read_first_file_after(PathView directory) {
+  const SharedListing above = cached_listing(mount_.cache_path(directory.parent()));
+  if (above == nullptr) return;
+  auto next = std::ranges::find(*above, directory.name(), &FileInfo::name);
+  if (next == above->end() || ++next == above->end() || !is_plain_directory(*next)) return;
+  const std::optional<Path> dir = child_path(directory.parent(), next->name);
+  if (!dir || !siblings_.was_listed(id_of(*dir, ObjectKind::listing))) return;
+  const SharedListing listing = cached_listing(mount_.cache_path(*dir));
+  if (listing == nullptr) return;
+  const auto first = std::ranges::find_if(
+      *listing, [](const FileInfo& entry) { return is_readable_file(entry) && !entry.name.starts_with('.'); });
+  std::optional<Path> file = first == listing->end() ? std::nullopt : child_path(*dir, first->name);
+  if (!file || !is_worthwhile(Reason::sibling)) return;
+  read_items({{*std::move(file), ObjectKind::file, Reason::sibling}}, PrefetchPriority::normal);
 }
 
 void Prefetcher::read_below_overview(const Path& directory, const Bytes& overview) {

@@ -8,7 +8,8 @@
 // - Walking a tree prefetches the abstracts of its directories.
 // - Reading two consecutive files of a directory prefetches the following files, and more once half of those are read.
 // - In an object store, reading several files of a listed directory prefetches the other files near them (siblings),
-//   and the listings of the neighboring directories.
+//   the listings of the neighboring directories, and the first file of the next directory.
+// - In an object store, listing several subdirectories of a listed directory prefetches the listings near them.
 // - A hit on an overview prefetches the listing of its directory, and the files that the overview names.
 // - A miss or a listing prefetches the hot keys of its scope: the most frequently read entries there (hot_keys.h).
 //
@@ -155,6 +156,7 @@ class Prefetcher {
   void on_overview(PathView path, const Bytes& payload);
   void detect_sequence(PathView path);
   void detect_siblings(PathView path, bool was_prefetched);
+  void detect_sibling_listings(PathView path, const std::vector<FileInfo>& entries);
   void continue_sequence(PathView path);
   // Prefetches the most frequently read entries of the scope that contains `path`, at most once per `cooldown_ms`. A
   // scope is one of OpenViking's units of data, such as a resource (scope_length()).
@@ -173,6 +175,7 @@ class Prefetcher {
   // Prefetches the neighbors of `path` in its parent's listing: the nearest files if `kind` is `file`, and otherwise
   // the listings of the nearest directories.
   void read_around(PathView path, ObjectKind kind, Reason reason);
+  void read_first_file_after(PathView directory);
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
