@@ -85,8 +85,6 @@ std::unexpected<Error> storage_mismatch(FileSystem& storage, std::string_view re
               fmt::format("backend storage shape mismatch for '{}': {}", storage.traits().type, reason));
 }
 
-enum class GuardState : uint8_t { unencrypted, encrypted, unreadable };
-
 // Errors: those of the backend, if they leave the state unknown.
 Result<GuardState> read_guard(FileSystem& backend, Deadline deadline) {
   Context ctx;
@@ -183,15 +181,20 @@ Result<void> EncryptedFileSystem::check_storage() {
   return {};
 }
 
+Result<GuardState> read_guard_at_start(FileSystem& backend) {
+  constexpr int64_t kTimeoutMs = 1'000;
+  return read_guard(backend, Deadline::in_ms(kTimeoutMs));
+}
+
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
                                                     const std::shared_ptr<FileSystem>& backend,
-                                                    std::shared_ptr<const KeyRing> keys, PathView path) {
+                                                    std::shared_ptr<const KeyRing> keys, PathView path,
+                                                    const std::optional<Result<GuardState>>& guard) {
   if (keys != nullptr) {
     const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::system_account;
     return EncryptedFileSystem::open(std::move(storage), std::move(keys), rule);
   }
-  constexpr int64_t kTimeoutMs = 1'000;
-  const Result<GuardState> state = read_guard(*backend, Deadline::in_ms(kTimeoutMs));
+  const Result<GuardState> state = guard ? *guard : read_guard_at_start(*backend);
   if (state) {
     RAGFS_RETURN_IF_ERROR(check_unencrypted(*backend, *state));
     return storage;

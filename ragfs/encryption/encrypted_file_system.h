@@ -120,13 +120,20 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   FileSystemTraits traits_;
 };
 
+// What the guard file says about a storage. `unreadable`: the file is not empty, and this user may not read it.
+enum class GuardState : uint8_t { unencrypted, encrypted, unreadable };
+// Reads the guard file as with_encryption() does. Errors: those of the backend; timeout after a second.
+Result<GuardState> read_guard_at_start(FileSystem& backend);
+
 // Returns the file system to mount at `path`: `storage` wrapped in encryption with OpenViking's KeyRule for that path,
 // or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache.
 // Without keys, the guard file is read from `backend` to detect encrypted storage. If the backend fails, the
-// result is a wrapper that repeats this check before it first uses a file.
+// result is a wrapper that repeats this check before it first uses a file. A caller that has already called
+// read_guard_at_start() passes its result as `guard`.
 // Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
                                                     const std::shared_ptr<FileSystem>& backend,
-                                                    std::shared_ptr<const KeyRing> keys, PathView path);
+                                                    std::shared_ptr<const KeyRing> keys, PathView path,
+                                                    const std::optional<Result<GuardState>>& guard = {});
 
 }  // namespace ragfs

@@ -9,6 +9,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/config/backup_rules.h"
 #include "ragfs/config/field.h"
@@ -168,8 +169,19 @@ Result<void> Instance::attach(OpenedMount& mount, const std::string& subject) {
     }
   }
   RAGFS_RETURN_IF_ERROR(start_cache(mount, warnings));
+  // A short command reads the guard file of an object store while the cache reads its epoch record, to save a round.
+  std::optional<Result<GuardState>> guard;
+  Thread reader;
+  const bool needs_guard = !mount.is_only_for_locks && (keys_ == nullptr || !mount.config.encrypted);
+  if (needs_guard && !config_.is_long_running && mount.backend->traits().has_prefix_directories()) {
+    (void)reader.start("ragfs-guard", [&guard, backend = mount.backend] {
+      BackendFileSystem uncached(backend);
+      guard = read_guard_at_start(uncached);
+    });
+  }
   Result<void> done = add_cache(mount, warnings);
-  if (done) done = publish(mount);
+  if (reader.joinable()) reader.join();
+  if (done) done = publish(mount, guard);
   add_warnings(warnings);
   return done ? done : mount_error(subject, done.error());
 }
@@ -188,7 +200,7 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
   return catch_exhaustion([&] { return cache()->wrap(mount, warnings); });
 }
 
-Result<void> Instance::publish(const OpenedMount& mount) {
+Result<void> Instance::publish(const OpenedMount& mount, const std::optional<Result<GuardState>>& guard) {
   const std::shared_ptr<const KeyRing> keys = mount.config.encrypted ? keys_ : nullptr;
   const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
   if (mount.backend->traits().is_control()) return mounts_.add(mount, uncached);
@@ -196,7 +208,7 @@ Result<void> Instance::publish(const OpenedMount& mount) {
     cache()->add(mount);
     return mounts_.add(mount, mount.cache);
   }
-  RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path));
+  RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path, guard));
   RAGFS_ASSIGN_OR_RETURN(const auto mirrors, open_mirrors(mount, config_.is_long_running, keys, log_));
   std::shared_ptr<FileSystem> files = std::move(encrypted);
   if (upstream_cache_ != nullptr) files = with_upstream_invalidation(std::move(files), upstream_cache_);

@@ -7,6 +7,7 @@
 
 #include <atomic>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -32,6 +33,7 @@ class ForeignLocks;
 class KeyRing;
 class PathLocks;
 class UpstreamCache;
+enum class GuardState : uint8_t;
 struct LockRequest;
 
 // When a long-running instance first changes, and thereby claims, its backups.
@@ -115,7 +117,7 @@ class Instance {
   Result<void> add_cache(OpenedMount& mount, std::vector<std::string>& warnings);
   // Adds the encryption and the mirrors, and makes the mount visible.
   // Errors: mount_point_exists; those of with_encryption() and open_mirrors().
-  Result<void> publish(const OpenedMount& mount);
+  Result<void> publish(const OpenedMount& mount, const std::optional<Result<GuardState>>& guard = {});
 
   // --- The cache ---
 

@@ -26,6 +26,11 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
   RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> content, read_object(ctx, path, range));
+  // Every start reads the guard file. Its name is reserved, so a directory of that name need not be looked for.
+  if (path.name() == kStorageGuardName && path.depth() == 1) {
+    if (!content) return fail_at(ErrorCode::not_found, path);
+    return *std::move(content);
+  }
   // Some programs mark a directory with an empty object of the same name.
   const bool may_be_directory = !content || (content->data.empty() && range.offset == 0);
   if (!may_be_directory) return *std::move(content);
