@@ -182,7 +182,7 @@ class CachedFileSystem final : public FileSystem {
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void require_revalidation(PathView subtree) { outside_changes_.require_revalidation(subtree); }
   void require_revalidation_of_contents(PathView subtree) {
-    outside_changes_.require_revalidation_of_contents(subtree);
+    directories_.keep_ancestors(subtree, [&] { outside_changes_.require_revalidation_of_contents(subtree); });
   }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {}) {

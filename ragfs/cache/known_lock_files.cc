@@ -6,6 +6,7 @@
 
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/locks/manager/lock_names.h"
 #include "ragfs/locks/manager/object_lock_support.h"
 
 namespace ragfs {
@@ -63,11 +64,26 @@ std::optional<Result<Bytes>> KnownLockFiles::answer(PathView file, Stamp polled)
   if (entry.state == State::absent && target.check_own(ObjectKind::file, entry.stamp) == Validity::valid) {
     return fail_at(ErrorCode::not_found, file);
   }
+  if (is_of_new_directory(file)) return fail_at(ErrorCode::not_found, file);
   if (!is_missing_directory(file.parent())) return std::nullopt;
   // A cached listing shows that the directory is missing. Remember the absence in the table too, because the caller is
   // about to create its own lock file, which invalidates that listing.
   store(file, {.state = State::absent, .stamp = polled});
   return fail_at(ErrorCode::not_found, file);
+}
+
+bool KnownLockFiles::is_of_new_directory(PathView file) const {
+  if (!is_new(file)) return false;
+  const auto is_new_directory = [&](PathView dir) {
+    const Entry entry = find(dir);
+    return entry.state == State::new_directory &&
+           mount_.cache_path(file).check_own(ObjectKind::file, entry.stamp) == Validity::valid;
+  };
+  for (PathView dir = file.parent(); !dir.is_root(); dir = dir.parent()) {
+    if (is_new_directory(dir)) return true;
+  }
+  const Result<Path> locked = Path::parse(guess_locked_path(file.text()));  // a sidecar is beside its directory
+  return locked && is_new_directory(*locked);
 }
 
 // Only a name that is absent from a listing proves that the directory is missing. A name that is listed as a file does
@@ -85,14 +101,30 @@ bool KnownLockFiles::is_missing_directory(PathView dir) const {
   return false;
 }
 
-std::function<bool()> KnownLockFiles::begin_replacement(PathView file) {
+LockFileCache::Replacement KnownLockFiles::begin_replacement(PathView file) {
   forget_token(file);
   const Stamp before = mount_.identity()->coordinator->view().now();
-  return [this, file, before] {
+  const auto shows_removal = [this, file, before] {
     if (!mount_.identity()->coordinator->poll(Deadline::in_ms(kLockSearchPollTimeoutMs))) return false;
     const Validity validity = mount_.cache_path(file).check_entry(ObjectKind::file, before);
     return validity == Validity::changed || validity == Validity::open_intent;
   };
+  const auto remember = [this, file, before](std::string_view previous, std::string_view token) {
+    on_renewed(file, previous, token, before);
+  };
+  return {shows_removal, remember};
+}
+
+// The renewal has found our token after the log had reached `before`, as a GET would. It overrides the GETs that have
+// overlapped it, unless one of them has found the file missing.
+void KnownLockFiles::on_renewed(PathView file, std::string_view previous, std::string_view token, Stamp before) {
+  if (!covers(file)) return;
+  const int64_t now_ns = mount_.ages().clock().now_ns();
+  const MutexLock lock(mutex_);
+  if (entries_.size() >= kMaxEntries) entries_.clear();
+  Entry& stored = entries_[std::string(file.text())];
+  if (stored.state == State::absent) return;
+  stored = {State::own_token, before, now_ns, std::string(token), std::string(previous)};
 }
 
 // --- Removals ---
@@ -158,6 +190,14 @@ void KnownLockFiles::on_created(PathView file, std::string_view token, Stamp com
 
 void KnownLockFiles::on_removed(PathView file, Stamp commit) { store(file, {.state = State::absent, .stamp = commit}); }
 
+void KnownLockFiles::on_mkdir(PathView dir, Stamp commit) {
+  if (store_ == nullptr || !mount_.trusts_log()) return;
+  const int64_t now_ns = mount_.ages().clock().now_ns();
+  const MutexLock lock(mutex_);
+  if (entries_.size() >= kMaxEntries) entries_.clear();
+  entries_[std::string(dir.text())] = {State::new_directory, commit, now_ns};
+}
+
 void KnownLockFiles::forget_token(PathView file) {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(file.text());
@@ -176,9 +216,10 @@ void KnownLockFiles::on_read(PathView file, const Result<Bytes>& content, Stamp 
     // directory invalidates the older stamp.
     const MutexLock lock(mutex_);
     const auto found = entries_.find(file.text());
-    if (found != entries_.end() && found->second.state == State::own_token && found->second.token == content->view()) {
-      found->second.stamp = before;
-      return;
+    if (found != entries_.end() && found->second.state == State::own_token) {
+      Entry& own = found->second;
+      if (own.token == content->view()) own.stamp = before;
+      if (own.token == content->view() || (!content->empty() && own.previous_token == content->view())) return;
     }
   }
   const bool is_absent = !content && content.error().code == ErrorCode::not_found;

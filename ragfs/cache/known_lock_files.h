@@ -12,7 +12,8 @@
 //   removal or a move names only that subtree in the log.
 // - Renewals and adoptions replace a token without appending to the log. Our token is therefore forgotten before it is
 //   renewed or offered to another process. If the same owner creates an offered file again, the new token is forgotten
-//   too, because the earlier handoff can adopt it.
+//   too, because the earlier handoff can adopt it. A renewed token is remembered only if its owner has neither offered
+//   nor adopted a lock, and the previous token had not expired.
 //
 // Bounds: 16,384 lock files; a full table is cleared. An entry lasts for at most `revalidate_ms`.
 // Thread-safety: all methods may be called from any thread.
@@ -47,7 +48,7 @@ class KnownLockFiles final : public LockFileCache {
   bool covers(PathView file) const;
   std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files,
                                        LockSource source) override;
-  std::function<bool()> begin_replacement(PathView file) override;
+  Replacement begin_replacement(PathView file) override;
   void forget_token(PathView file) override;
   bool is_new(PathView file) const override;
   std::optional<std::optional<FileKind>> last_known_kind(PathView path) const override;
@@ -56,6 +57,9 @@ class KnownLockFiles final : public LockFileCache {
   // is true. `commit` is the stamp of that mutation's commit, and must come from Mutation::undisturbed_commit().
   void on_created(PathView file, std::string_view token, Stamp commit);
   void on_removed(PathView file, Stamp commit);
+  // Call this after this process has created the directory `dir`. Its lock files, and those below it, are then presumed
+  // absent until the log shows a change of them.
+  void on_mkdir(PathView dir, Stamp commit);
   // Removes the lock file if it holds `token`, like the backend's compare_and_remove(), but omits the GET if the file
   // is known to hold that token. `ctx` must hold the removal's IntentLock, which keeps other processes from removing
   // the enclosing tree. Otherwise another process could remove that tree and lock the path again between our check of
@@ -68,13 +72,16 @@ class KnownLockFiles final : public LockFileCache {
   enum class State : uint8_t {
     absent,
     own_token,
-    must_be_read,  // the content is unknown, for example another process's token or a renewed token of ours
+    must_be_read,   // the content is unknown, for example another process's token or an offered token of ours
+    new_directory,  // the entry is not for a lock file, but for a directory that this process has created
   };
   struct Entry {
     State state = State::must_be_read;
     Stamp stamp = {};
     int64_t time_ns = 0;     // CacheClock::now_ns() at which it was stored
     std::string token = {};  // only in the state `own_token`
+    // The token that a renewal has replaced with `token`. A GET that overlaps the renewal may still return it.
+    std::string previous_token = {};
   };
 
   // Returns what a read of `file` would return, or nothing if that is unknown. The caller must have just polled the
@@ -85,6 +92,9 @@ class KnownLockFiles final : public LockFileCache {
   bool has_kept_token(PathView file, std::string_view token) const;
   // True if a valid listing in memory shows that `dir` or one of its ancestors is missing.
   bool is_missing_directory(PathView dir) const;
+  // True if `file` belongs to a directory that this process has recently created, and has not been mutated since.
+  bool is_of_new_directory(PathView file) const;
+  void on_renewed(PathView file, std::string_view previous, std::string_view token, Stamp before);
   // Returns what is remembered about `file`, or a default Entry if nothing is remembered or the entry is too old.
   Entry find(PathView file) const;
   // Records the result of a GET that was sent after the log had reached `before`.

@@ -86,4 +86,16 @@ std::optional<ListingHistory::Children> ListingHistory::changed_children(ObjectI
   return children;
 }
 
+bool ListingHistory::has_one_listed_change(ObjectId listing, uint64_t epoch, uint64_t position) const {
+  const MutexLock lock(mutex_);
+  if (epoch != epoch_ || position < complete_after_) return false;
+  size_t changes = 0;
+  for (auto next = index_.upper_bound({listing, position}); next != index_.end() && next->first == listing; ++next) {
+    const auto item = std::ranges::lower_bound(items_, next->second, {}, &Item::position);
+    Children children;
+    if (!add_changed_child(item->objects, listing, children) || !children.empty()) ++changes;
+  }
+  return changes == 1;
+}
+
 }  // namespace ragfs

@@ -59,6 +59,9 @@ class ListingHistory {
   // `position`. `enclosing` lists the subtrees at and above the directory.
   std::optional<Children> changed_children(ObjectId listing, const std::vector<ObjectId>& enclosing, uint64_t epoch,
                                            uint64_t position) const;
+  // True if exactly one item after `position` names `listing`, not counting open intents and the mutations of the lock
+  // files in that directory.
+  bool has_one_listed_change(ObjectId listing, uint64_t epoch, uint64_t position) const;
 
  private:
   static constexpr size_t kMaxObjects = 1 << 17;

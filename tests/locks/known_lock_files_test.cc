@@ -141,7 +141,7 @@ TEST_F(KnownLockFilesTest, OurTokenIsReadOnceAfterTheMarkOfALockSet) {
 
 TEST_F(KnownLockFilesTest, AReplacementForgetsOurTokenAndLearnsOfARemoval) {
   create(*process_, "ours");
-  const std::function<bool()> shows_removal = table().begin_replacement(P(kFile));
+  const std::function<bool()> shows_removal = table().begin_replacement(P(kFile)).shows_removal;
   EXPECT_EQ(read(), "ours (GET)");
   EXPECT_FALSE(shows_removal());
   EXPECT_TRUE(other_.cache->remove_all(Context(), P("/a/d")));

@@ -126,6 +126,37 @@ class LockScenario : public LockWorld {
     release(held);
   }
 
+  void offered_token_is_renewed_before_its_adoption() {
+    const Held held = acquire(kA, file_lock_);
+    const LockHandoff handoff = describe_for_handoff(held);
+    renew(held);
+    EXPECT_TRUE(adopt(kB, handoff));
+    check(held);
+  }
+  void token_is_offered_during_its_renewal() {
+    const Held held = acquire(kA, file_lock_);
+    LockHandoff handoff;
+    std::optional<Thread> sender;
+    interrupt({kA, Verb::arrival, file_key_}, [&] {
+      sender.emplace("sender", [&] { handoff = describe_for_handoff(held); });
+      pass_ms(100);
+    });
+    renew(held);
+    sender.reset();
+    EXPECT_TRUE(adopt(kB, handoff));
+    check(held);
+  }
+  // Upstream has read the stale token, and the store ignores the condition of its DELETE.
+  void stale_token_is_deleted_after_its_renewal() {
+    const Held held = acquire(kA, file_lock_);
+    stop_beyond_expiry(kA);
+    pass_ms(kTokenLifetimeMs + 10'000);
+    for (int renewals = 0; renewals < 2; ++renewals) renew(held);
+    EXPECT_TRUE(check(held));
+    bucket.erase(file_key_);
+    check(held);
+  }
+
   void old_handoff_adopts_a_file_that_was_created_anew() {
     const Held outer = acquire(kA, {of_lock_set("/m/a/e", false)});
     const Held offered = acquire(kA, file_lock_, outer);
@@ -266,6 +297,82 @@ TEST(LockSimulationOfAMutex, NoticesARemovalByUpstreamAtItsFirstCheck) {
   EXPECT_FALSE(LockScenario(kFixedSeed, LogKind::ring).removed_mutex_passes_its_check());
 }
 
+TEST(LockSimulationOfRenewals, ChecksOfARenewedTokenSendNoRequest) {
+  for (const LogKind log : {LogKind::ring, LogKind::leased}) {
+    LockWorld world(kFixedSeed, {.log = log});
+    const LockWorld::Held held = world.acquire(0, {of_lock_set("/m/a/d", true)});
+    const SimulatedBucket::Sent& sent = world.processes[0].bucket->sent();
+    for (int renewals = 0; renewals < 10; ++renewals) {
+      world.renew(held);
+      const uint64_t reads = sent.lock_reads;
+      EXPECT_TRUE(world.increment(held, "/m/a/d/f"));
+      EXPECT_EQ(sent.lock_reads, reads) << renewals;
+      pass_ms(7'700);
+    }
+    EXPECT_TRUE(world.remove_unlocked(1, "/m/a/d"));
+    EXPECT_FALSE(world.check(held));
+  }
+}
+
+// Process 0 has released a nested lock, whose DELETE takes a second.
+class LockSimulationOfAnEarlyRelease : public testing::Test {
+ protected:
+  void SetUp() override {
+    world_.bucket.on_request = [this](const RequestEvent& event) {
+      if (event == RequestEvent{0, RequestEvent::Verb::erase, key_}) pass_ms(1'000);
+    };
+    const LockWorld::Held nested = world_.acquire(0, {file_}, outer_);
+    ASSERT_TRUE(world_.increment(nested, file_.path));
+    world_.release(nested);
+    ASSERT_TRUE(has_nested_file());
+  }
+  void TearDown() override {
+    world_.release(outer_);
+    EXPECT_EQ(world_.oracle.violations(), std::vector<std::string>());
+  }
+  bool has_nested_file() const { return world_.bucket.objects.contains(key_); }
+
+  const LockRequest file_ = of_lock_set("/m/a/d/f", false);
+  const std::string key_ = key_of_path(file_.lock_path);
+  LockWorld world_{kFixedSeed, {}};
+  const LockWorld::Held outer_ = world_.acquire(0, {of_lock_set("/m/a/d", false)});
+};
+
+TEST_F(LockSimulationOfAnEarlyRelease, TheSameOwnerLocksThePathAgain) {
+  EXPECT_TRUE(world_.increment(world_.acquire(0, {file_}, outer_), file_.path));
+}
+
+TEST_F(LockSimulationOfAnEarlyRelease, AnotherOwnerLocksThePath) { EXPECT_TRUE(world_.acquire(0, {file_})); }
+
+TEST_F(LockSimulationOfAnEarlyRelease, ThePathIsNotLocked) {
+  EXPECT_EQ(world_.manager(0).is_locked(file_.path), false);
+}
+
+TEST_F(LockSimulationOfAnEarlyRelease, OtherPathsDoNotWait) {
+  EXPECT_TRUE(world_.acquire(0, {of_lock_set("/m/a/d/g", false)}, outer_));
+  EXPECT_TRUE(has_nested_file());
+}
+
+TEST_F(LockSimulationOfAnEarlyRelease, ARemovalWaits) {
+  EXPECT_TRUE(world_.processes[0].locks.begin_removal(PathView::from_normal("/m/a/d")));
+  EXPECT_FALSE(has_nested_file());
+}
+
+TEST_F(LockSimulationOfAnEarlyRelease, AHandoffWaits) {
+  world_.describe_for_handoff(outer_);
+  EXPECT_FALSE(has_nested_file());
+}
+
+TEST_F(LockSimulationOfAnEarlyRelease, TheOuterReleaseSendsItsDeleteAndThenWaits) {
+  const Thread observer("observer", [this] {
+    pass_ms(500);
+    EXPECT_TRUE(has_nested_file());
+    EXPECT_FALSE(world_.bucket.objects.contains("/a/d/.path.ovlock"));
+  });
+  world_.release(outer_);
+  EXPECT_FALSE(has_nested_file());
+}
+
 enum class Found : uint8_t { by_scenarios, also_at_random };
 
 struct LockRule {
@@ -303,6 +410,9 @@ std::vector<LockRule> lock_rules() {
        "",
        {&S::holder_checks_after_an_early_adoption, &S::holder_releases_after_an_early_adoption},
        Found::also_at_random},
+      {"renewed_token_is_not_offered", "missed loss", {&S::offered_token_is_renewed_before_its_adoption}},
+      {"offer_waits_for_renewal", "missed loss", {&S::token_is_offered_during_its_renewal}},
+      {"renewed_token_had_no_gap", "missed loss", {&S::stale_token_is_deleted_after_its_renewal}},
       {"offer_covers_new_token", "wrong delete", {&S::old_handoff_adopts_a_file_that_was_created_anew}},
       {"delete_checks_log", "wrong delete", {&S::path_is_locked_again_before_the_release}, Found::also_at_random},
       {"delete_checks_under_intent_lock",

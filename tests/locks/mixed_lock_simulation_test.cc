@@ -54,6 +54,7 @@ class MixedLockSimulation : public testing::TestWithParam<std::tuple<EnforcedCon
                                         "joined epochs",
                                         "late requests",
                                         "finished handoffs",
+                                        "early releases",
                                         "nested locks that outlive their outer lock"};
 };
 

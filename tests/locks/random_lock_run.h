@@ -168,7 +168,7 @@ class RandomLockRun {
     if (find_cover(deduplicated(held->holding.locks), {file, false}) != nullptr)
       count("increments", world_.increment(held, file));
     if (held->automatic) return;
-    if (one_in(5)) world_.renew(held);
+    if (one_in(3)) world_.renew(held);
     if (one_in(3)) use_nested(held);
     if (held->holding.is_held) count(world_.check(held) ? "passed checks" : "failed checks");
   }
@@ -177,6 +177,7 @@ class RandomLockRun {
     std::vector<LockRequest> locks = any_of(lock_sets_);
     const bool has_directory = outer->holding.locks.front().path == "/m/a/d";
     if (has_directory && one_in(2)) locks = {of_lock_set("/m/a/d", true)};  // makes an exact token a tree token
+    if (has_directory && one_in(3)) locks = {of_lock_set("/m/a/d/f", false)};
     const Held nested = world_.acquire(outer->holding.process, locks, one_in(4) ? nullptr : outer);
     if (!count("nested lock sets", nested != nullptr)) return;
     const LockRequest& lock = nested->holding.locks.back();
@@ -188,6 +189,9 @@ class RandomLockRun {
       world_.check(nested);
     }
     world_.release(nested);
+    const std::string left = world_.bucket.content_of(key_of_path(nested->lock_set.lock_paths.back())).value_or("");
+    count("early releases", lock.path == "/m/a/d/f" && outer->holding.locks.front().path == "/m/a/d" &&
+                                left.starts_with(nested->holding.owner));
   }
 
   void finish(const Held& held) {

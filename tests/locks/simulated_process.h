@@ -169,7 +169,7 @@ class CountingLockFileCache final : public LockFileCache {
     if (kind) ++counts_.known_kinds;
     return kind;
   }
-  std::function<bool()> begin_replacement(PathView file) override { return inner_.begin_replacement(file); }
+  Replacement begin_replacement(PathView file) override { return inner_.begin_replacement(file); }
   void forget_token(PathView file) override { inner_.forget_token(file); }
   bool is_new(PathView file) const override { return inner_.is_new(file); }
 

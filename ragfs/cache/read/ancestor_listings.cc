@@ -210,7 +210,8 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 
 std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
                                                        size_t max_stats, size_t max_entries) {
-  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats, max_entries);
+  std::optional<RecheckedListing> rechecked =
+      fills_.recheck_listing(ctx, mount_, dir, &directories_, max_stats, max_entries);
   // Verifying an invalidated listing does not reset its age, so the listing may be too old to prove that `path` is
   // absent.
   if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
@@ -251,6 +252,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
   Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, limit);
   if (listing) {
+    directories_.on_listed(dir.path, now);
     hints_.set(failed_recheck_key(dir), 0);
     const size_t entries = (*listing)->size();
     const size_t cost =

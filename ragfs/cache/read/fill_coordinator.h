@@ -71,8 +71,9 @@ class FillCoordinator {
   // Returns the invalidated listing of `target` if it can be shown to be still correct (listing_recheck.h). The caller
   // then need not call read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
-                                                  size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
-    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
+                                                  KnownDirectories* known = nullptr, size_t max_stats = SIZE_MAX,
+                                                  size_t max_entries = SIZE_MAX) {
+    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries, known);
   }
   // Loads a file or listing into the cache, like read_file() or read_dir(), but does not return the data.
   Result<Prefetched> prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target, ObjectKind kind,

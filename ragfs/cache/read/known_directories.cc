@@ -14,12 +14,22 @@ KnownDirectories::KnownDirectories(const MountCacheState& mount, const CacheCloc
 
 KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
 
+bool KnownDirectories::has_known_path(const Entry& entry) const {
+  const CachePath known = mount_.cache_path(entry.known_path);
+  const Stamp stamp = entry.known_path_stamp;
+  return (entry.is_key ? known.check_entry(ObjectKind::file, stamp) : known.check_path(stamp)) == Validity::valid;
+}
+
+void KnownDirectories::confirm(PathView dir, Entry& entry, Stamp stamp) const {
+  const Validity validity = mount_.cache_path(dir).check_entry(ObjectKind::file, entry.stamp);
+  if (entry.stamp.epoch == stamp.epoch && validity == Validity::unconfirmed) entry.stamp = stamp;
+}
+
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const CachePath directory = mount_.cache_path(path);
   if (clock_.ttl_ms() != 0 && clock_.has_age(entry.time_ns, clock_.ttl_ms() * kNsPerMs)) return false;
   return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Validity::valid &&
-         (has_stable_directories_ ||
-          mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Validity::valid) &&
+         (has_stable_directories_ || has_known_path(entry)) &&
          mount_.ages().classify(path, entry.time_ns) != Validity::revalidate_before_serving;
 }
 
@@ -36,6 +46,7 @@ std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path
       old->known_path_stamp.position > scan->stamp.position) {
     entry.known_path = old->known_path;
     entry.known_path_stamp = old->known_path_stamp;
+    entry.is_key = old->is_key;
   }
   return is_valid(path, entry) ? std::optional(std::move(entry)) : std::nullopt;
 }
@@ -104,15 +115,18 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
     const MutexLock lock(shard.mutex);
     const auto found = shard.entries.find(dir.text());
     if (found == shard.entries.end()) continue;
-    found->second.known_path = Path(path);
-    found->second.known_path_stamp = commit;
+    Entry& entry = found->second;
+    // The directory's own marker lasts longer than any other key.
+    const bool is_better = !is_lock_file_name(path.name()) && entry.known_path.view() != dir;
+    if (is_better || !entry.is_key || !has_known_path(entry)) {
+      entry.known_path = Path(path);
+      entry.known_path_stamp = commit;
+      entry.is_key = true;
+    }
     // The entry of the parent directory may be `unconfirmed`, for example because a caller has just acquired a lock
     // set, which forces a revalidation of the locked paths. The successful write shows that the parent is still a
     // directory, so it serves as that revalidation: give the entry the write's stamp.
-    if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
-        mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Validity::unconfirmed) {
-      found->second.stamp = commit;
-    }
+    if (dir == path.parent()) confirm(dir, entry, commit);
   }
   const PathView parent = path.parent();
   if (parent.is_root() || !mount_.serves(parent, ObjectKind::listing) || !mount_.cache_path(parent).is_current())
@@ -127,14 +141,56 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
-  shard.entries.insert_or_assign(std::string(parent.text()),
-                                 Entry{kDefaultDirMode, 0, 0, commit, began_ns, Path(path), commit, /*is_hint=*/true});
+  shard.entries.insert_or_assign(std::string(parent.text()), Entry{kDefaultDirMode, 0, 0, commit, began_ns, Path(path),
+                                                                   commit, /*is_hint=*/true, /*is_key=*/true});
 }
 
 void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
   if (!has_markers_ || !mount_.serves(path, ObjectKind::listing)) return;
   add(path, FileInfo{.name = {}, .mode = kDefaultDirMode}, commit, began_ns);
   add_known_path(path, commit, began_ns);
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(path.text());
+  if (found != shard.entries.end() && found->second.known_path_stamp == commit) found->second.is_key = true;
+}
+
+void KnownDirectories::on_listed(PathView dir, Stamp stamp) {
+  if (!uses_known_paths()) return;
+  Shard& shard = shard_of(dir);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(dir.text());
+  if (found == shard.entries.end()) return;
+  Entry& entry = found->second;
+  confirm(dir, entry, stamp);
+  if (has_known_path(entry)) return;
+  entry.known_path = Path(dir);
+  entry.known_path_stamp = stamp;
+  entry.is_key = false;
+}
+
+void KnownDirectories::keep_ancestors(PathView path, const std::function<void()>& mark) {
+  if (!uses_known_paths()) return mark();
+  const auto for_each_ancestor = [&](const auto& visit) {
+    for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
+      Shard& shard = shard_of(dir);
+      const MutexLock lock(shard.mutex);
+      const auto found = shard.entries.find(dir.text());
+      if (found != shard.entries.end()) visit(found->second);
+    }
+  };
+  // Valid known paths get the stamp `before`, by which the second pass recognizes them.
+  const LogView& log = mount_.cache_path(path).view();
+  const Stamp before = log.now();
+  for_each_ancestor([&](Entry& entry) {
+    if (has_known_path(entry) && entry.known_path_stamp.position < before.position) entry.known_path_stamp = before;
+  });
+  mark();
+  const Stamp after = log.now();
+  if (after != Stamp{before.epoch, before.position + 1}) return;  // the log has more news than the mark
+  for_each_ancestor([&](Entry& entry) {
+    if (entry.known_path_stamp == before) entry.known_path_stamp = after;
+  });
 }
 
 }  // namespace ragfs

@@ -13,6 +13,9 @@
 // becomes the known path and proves that /a exists. A new known path does not reset the entry's age, which
 // `revalidate_ms` and the TTL limit.
 //
+// A known path that this process has created is a key: a file, or the marker of a directory. Mutations below it cannot
+// remove it, so they do not invalidate the second fact. A lock file never replaces a key, because it is removed soon.
+//
 // In a database, a directory is a row that does not change with its children, so the first fact is sufficient. The
 // entry holds the row's attributes. The root has an entry too, because no listing describes it.
 // Bounds: 8,192 entries in 16 shards. When a shard is full, all its entries are discarded.
@@ -61,6 +64,13 @@ class KnownDirectories {
   // Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit, int64_t began_ns);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
+  // Call this after the backend has listed `dir`, starting at `stamp`. That revalidates its entry after a mark.
+  void on_listed(PathView dir, Stamp stamp);
+  // Calls `mark`, which must append one mark for the subtree `path` to the log, and keeps the entries of the
+  // directories above `path` valid. The mark would invalidate those whose known path is in that subtree.
+  void keep_ancestors(PathView path, const std::function<void()>& mark);
+  // Whether a recent entry shows that the object store has a key below `dir`.
+  bool has_key_below(PathView dir) { return uses_known_paths() && expectation_of(dir) == Validity::valid; }
 
  private:
   struct Entry {
@@ -73,6 +83,7 @@ class KnownDirectories {
     Stamp known_path_stamp;
     // True if the directory is known only from a write into it. Only expectation_of() uses such an entry.
     bool is_hint = false;
+    bool is_key = false;  // `known_path` is a file or a marker that this process has written
   };
   struct Found {
     FileInfo info;
@@ -88,6 +99,9 @@ class KnownDirectories {
   Shard& shard_of(PathView path);
   std::optional<Found> look_up(PathView path);
   void add_known_path(PathView path, Stamp commit, int64_t began_ns);
+  bool has_known_path(const Entry& entry) const;
+  // Gives `entry` the stamp of a backend call that has found the directory `dir`, if only a mark has invalidated it.
+  void confirm(PathView dir, Entry& entry, Stamp stamp) const;
   bool is_valid(PathView path, const Entry& entry) const;
   // Returns a valid entry if a scan has confirmed that `path` is a directory. `old` is the table's invalid entry for
   // `path`, or nullptr if there is none.

@@ -6,22 +6,27 @@
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/validation.h"
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/read/known_directories.h"
 
 namespace ragfs {
 namespace {
 
 constexpr size_t kEntriesPerRecheckStat = 500;  // listing this many entries costs about as much as one stat
 
-std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
-  const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
-  // Collect the subtrees at and above `dir`. The listing cannot be reused if one of them has changed. That includes the
-  // case that a process has raised its floor with a mark in the log, because such a mark names the root's subtree.
+// Returns the subtrees at and above `dir`. Its listing cannot be reused if one of them has changed. That includes the
+// case that a process has raised its floor with a mark in the log, because such a mark names the root's subtree.
+std::vector<ObjectId> enclosing_subtrees(const CachePath& dir) {
   std::vector<ObjectId> enclosing;
   for (PathView at = dir.path;; at = at.parent()) {
     enclosing.push_back(dir.backend->object_id(at, ObjectKind::subtree));
     if (at.is_root()) break;
   }
-  return dir.view().listing_history().changed_children(listing, enclosing, stamp.epoch, stamp.position);
+  return enclosing;
+}
+
+std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
+  const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
+  return dir.view().listing_history().changed_children(listing, enclosing_subtrees(dir), stamp.epoch, stamp.position);
 }
 
 // Returns the listing of `dir` from this process's memory, without validating it. A remote provider is not asked,
@@ -65,19 +70,23 @@ bool are_still_directories(const Context& ctx, FileSystem& backend, const std::v
 
 bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
 
+bool has_one_change_besides_locks(const CachePath& dir, Stamp stamp) {
+  const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
+  return dir.view().listing_history().has_one_listed_change(listing, stamp.epoch, stamp.position);
+}
+
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, CacheTiers& tiers,
-                                                const CachePath& dir, size_t max_stats, size_t max_entries) {
+                                                const CachePath& dir, size_t max_stats, size_t max_entries,
+                                                KnownDirectories* known) {
   if (!mount.backend().traits().has_prefix_directories() || ctx.bypass.cache ||
       !mount.serves(dir.path, ObjectKind::listing)) {
     return std::nullopt;
   }
-  const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
+  std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
   if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
   EnvelopeInfo info = cached->envelope.info;
   const std::optional<ListingView> listing = ListingView::parse(cached->envelope.payload);
-  // Do not reuse an empty listing. The directory may have existed only because of a lock file, which listings omit, and
-  // may have disappeared when that file was removed.
-  if (!listing || listing->size() == 0 || listing->size() > max_entries) return std::nullopt;
+  if (!listing || listing->size() > max_entries) return std::nullopt;
 
   // If a scan or an earlier call of this function has found the listing to be still correct, continue from the stamp of
   // that finding, so that only the later mutations must be examined.
@@ -96,7 +105,12 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   const Stamp now = dir.view().now();
   std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
   if (!children || now.epoch != info.epoch) return std::nullopt;
-  const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
+  const auto exists = [&](PathView path) { return known != nullptr && known->has_key_below(path); };
+  // An empty directory may have existed only because of a lock file, which listings omit, and may have disappeared when
+  // that file was removed.
+  if (listing->size() == 0 && !exists(dir.path)) return std::nullopt;
+  std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
+  if (in_doubt) std::erase_if(*in_doubt, exists);
   if (!in_doubt || in_doubt->size() > std::min(max_stats, listing->size() / kEntriesPerRecheckStat)) {
     return std::nullopt;
   }
@@ -106,8 +120,12 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
   // be megabytes long.
   (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
   if (by_age == Validity::revalidate_after_serving) mount.check_later(dir.path, ObjectKind::listing);
-  return RecheckedListing{
-      .entries = listing->entries(), .listed_at_ns = info.filled_at_ns, .waited = !in_doubt->empty()};
+  cached->envelope.info = info;
+  cached->validity = by_age;
+  return RecheckedListing{.cached = *cached,
+                          .entries = listing->entries(),
+                          .listed_at_ns = info.filled_at_ns,
+                          .waited = !in_doubt->empty()};
 }
 
 }  // namespace ragfs

@@ -356,7 +356,7 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
   if (caches_absence && is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
   }
-  if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
+  if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target, &directories_)) {
     count_served_listing(target.path, rechecked->waited);
     return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
   }

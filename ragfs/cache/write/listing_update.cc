@@ -68,8 +68,9 @@ void store_updated_listing(const Context& ctx, CacheCore& core, const MountCache
 
 }  // namespace
 
-ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, PathView path, ObjectKind kind)
-    : mount_(mount), core_(core), path_(path), log_(mount.identity()->coordinator->view()) {
+ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, PathView path,
+                             ObjectKind kind)
+    : mount_(mount), core_(core), directories_(directories), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
   if (!traits.has_prefix_directories() || !core.tiers().has_memory_tier() || path.is_root()) return;
   const bool is_served =
@@ -107,7 +108,7 @@ bool ListingUpdate::collect_parent_of(PathView child) {
     found_.absent_at_ns.reset();
     return true;
   }
-  const std::optional<CacheHit> hit = core_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
+  const std::optional<CacheHit> hit = find_listing(dir);
   const bool is_usable = hit && may_update(hit->envelope.info);
   const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
   if (!view) {
@@ -134,6 +135,17 @@ bool ListingUpdate::collect_parent_of(PathView child) {
   return true;
 }
 
+// The lock files of other writes invalidate the parent's listing without changing it, so that listing is worth a
+// recheck. The listings further up give no hints that a lock file could have invalidated.
+std::optional<CacheHit> ListingUpdate::find_listing(PathView dir) const {
+  const CachePath target = mount_.cache_path(dir);
+  std::optional<CacheHit> hit = core_.reader().try_lookup(target, ObjectKind::listing);
+  if (hit || dir != path_.parent() || !target.is_current()) return hit;
+  const std::optional<RecheckedListing> rechecked =
+      core_.fills().recheck_listing(Context(), mount_, target, &directories_, /*max_stats=*/0, kDropEveryEntries);
+  return rechecked ? std::optional(rechecked->cached) : std::nullopt;
+}
+
 bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
   return listing.stamp >= log_.last_gap_or_foreign_mark();
 }
@@ -144,7 +156,8 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
 bool ListingUpdate::was_alone_in(PathView dir) const {
   const CachePath target = mount_.cache_path(dir);
   if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position)) {
-    return false;
+    const bool adds_entry = dir == path_.parent() && !is_lock_file_name(path_.name());
+    if (!adds_entry || !has_one_change_besides_locks(target, before_)) return false;
   }
   if (dir != path_ && target.check_own(ObjectKind::file, before_) != Validity::valid) return false;
   // No subtree at or above `dir` may have changed either. check_subtrees() also fails if the view cannot tell, because
@@ -214,7 +227,9 @@ void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) 
     if (!listing.cached) continue;
     if (!was_alone_in(listing.dir)) return;
     const size_t entries = ListingView::parse(listing.cached->envelope.payload)->size();
-    const bool dir_exists = child_exists || entries > (listing.old_entry ? 1U : 0U);
+    child_exists = child_exists || (listing.child != path_ && directories_.has_key_below(listing.child));
+    const bool dir_exists =
+        child_exists || entries > (listing.old_entry ? 1U : 0U) || directories_.has_key_below(listing.dir);
     const bool is_unchanged = listing.child == path_ ? dir_exists : child_exists && listing.old_entry.has_value();
     if (is_unchanged) restamp(ctx, listing, commit);
     child_exists = dir_exists;

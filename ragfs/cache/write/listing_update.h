@@ -22,6 +22,7 @@
 
 #include "ragfs/cache/cache_core.h"
 #include "ragfs/cache/mount_cache_state.h"
+#include "ragfs/cache/read/known_directories.h"
 
 namespace ragfs {
 
@@ -40,7 +41,7 @@ class ListingUpdate {
   // Collects the cached listings above `path`. Call this while holding the mutation's locks, before appending its
   // intent. It may poll the log. The arguments must outlive this object. `kind` is `listing` if the mutation creates a
   // directory, and otherwise `file`.
-  ListingUpdate(MountCacheState& mount, CacheCore& core, PathView path, ObjectKind kind);
+  ListingUpdate(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, PathView path, ObjectKind kind);
 
   const Findings& findings() const { return found_; }
 
@@ -68,12 +69,14 @@ class ListingUpdate {
   bool collect();
   // Collects the cached listing of the parent of `child`, which is the mutated path or one of its ancestors.
   bool collect_parent_of(PathView child);
+  std::optional<CacheHit> find_listing(PathView dir) const;
   bool may_update(const EnvelopeInfo& listing) const;
   // False if the view of the log may have missed a change since this object was constructed.
   bool may_store(Stamp commit) const;
   // Stores the cached listing again with the stamp `commit` and unchanged entries.
   void restamp(const Context& ctx, const Listing& listing, Stamp commit);
-  // True if only this mutation has changed the listing of `dir` since the constructor.
+  // True if only this mutation has changed the listing of `dir` since the constructor. The mutations of lock files
+  // in `dir` do not count if this mutation adds an entry to it.
   bool was_alone_in(PathView dir) const;
   // Adds `entry`, the new attributes of the mutated path, to the cached listings above it. Returns false, and stores
   // nothing, if those listings may be outdated.
@@ -81,6 +84,7 @@ class ListingUpdate {
 
   MountCacheState& mount_;
   CacheCore& core_;
+  KnownDirectories& directories_;
   const PathView path_;
   const LogView& log_;
   Stamp before_;                   // all of `listings_` were valid at this stamp; empty if they must not be stored

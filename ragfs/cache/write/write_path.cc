@@ -211,7 +211,7 @@ class WritePath::Write {
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       const ObjectKind kind = changes.front().is_mkdir ? ObjectKind::listing : ObjectKind::file;
-      listings_.emplace(writes_.mount_, writes_.core_, changes.front().path, kind);
+      listings_.emplace(writes_.mount_, writes_.core_, writes_.directories_, changes.front().path, kind);
     }
     if (adds_entry) add_hints(changes.front().path, *listings_);
     if (proves_existence && changes.size() > 1 && writes_.mount_.trusts_log()) add_batch_hints(changes);
@@ -228,7 +228,8 @@ class WritePath::Write {
       // Collect no cached facts (hints) for the remaining items if the view of the log is not current, because each
       // item could then wait for a poll of the log.
       if (!writes_.mount_.cache_path(change.path).is_current()) return;
-      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.core_, change.path, ObjectKind::file));
+      add_hints(change.path,
+                ListingUpdate(writes_.mount_, writes_.core_, writes_.directories_, change.path, ObjectKind::file));
     }
   }
 
@@ -377,8 +378,11 @@ FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint6
 FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   const Change change{.path = path, .is_mkdir = true};
   Write write(*this, ctx, plan_creation(path));
-  return write.run(std::span(&change, 1),
-                   [&](const Context& locked) { return backend_.mkdir(locked, path, mode, write.hinted(hints)); });
+  FlaggedResult<void> made = write.run(std::span(&change, 1), [&](const Context& locked) {
+    return backend_.mkdir(locked, path, mode, write.hinted(hints));
+  });
+  if (write.final_commit()) lock_files_.on_mkdir(path, *write.final_commit());
+  return made;
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {

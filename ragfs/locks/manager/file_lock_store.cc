@@ -14,6 +14,7 @@
 
 namespace ragfs {
 
+using TokenUse = LockFileIo::TokenUse;
 using Update = LockFileIo::Update;
 
 namespace {
@@ -41,6 +42,7 @@ void FileLockStore::reset_hints(Requests& requests) const {
 }
 
 LockOutcome FileLockStore::probe(Requests& requests, const std::string& owner) {
+  for (const LockRequest& request : requests) releases_.wait_for(request.path, request.tree);
   reset_hints(requests);
   FilePtr outer;
   {
@@ -132,6 +134,7 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
 
 Result<FileLockStore::FilePtr> FileLockStore::attach(const LockTarget& target, const std::string& owner) {
   return add_reference(target, owner, [&](File& file, bool is_new) {
+    releases_.wait_for(target.path, target.tree);  // one may have started since probe()
     if (is_new) return create(file, target);
     // The owner already holds this lock file. Rewriting its token confirms that the lock is still held, and turns a
     // lock of the path alone into a lock of the subtree if `target` needs that.
@@ -234,6 +237,7 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
   const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
   bool is_removed = file.state() == LockFileState::deleted;
   if (!file.has_survived_search) io_.forget_token(file.name);
+  if (!parked && try_release_in_background(file)) return forget(file);
   if (may_exist && !parked) is_removed = io_.remove(file.name, file.stored).has_value();
   if (is_removed && !parked) {
     for (const LockToken& token : file.recent_tokens()) io_.retire(file.name, token);
@@ -252,6 +256,10 @@ void FileLockStore::end_grants(const Requests& requests, const std::string& owne
       if (grant) references = std::move(grant.mapped());
     }
     for (const Reference& reference : references) detach(reference, parked);
+    // The DELETE of an outer lock may run beside those of its nested locks, but its release ends after all of them.
+    if (!references.empty() && references.front().file->is_inside_directory()) {
+      releases_.wait_for(requests[i].path, /*tree=*/true);
+    }
   });
   forget_offers_unless_granted(owner);
 }
@@ -265,6 +273,7 @@ void FileLockStore::stop_renewing(const Requests& requests, const std::string& o
 }
 
 Result<bool> FileLockStore::is_locked(const std::string& path, bool ignore_stale) {
+  releases_.wait_for(path, /*tree=*/false);
   const LockTarget target{.path = path};
   const auto found =
       search_.find_at_or_above({&target, 1}, {.stale = ignore_stale ? StaleTokens::ignore : StaleTokens::count});
@@ -273,6 +282,7 @@ Result<bool> FileLockStore::is_locked(const std::string& path, bool ignore_stale
 
 LockOutcome FileLockStore::find_holder(const Requests& requests) {
   return run_until_conflict(requests.size(), planner_.threads_for(requests), [&](size_t i) {
+    releases_.wait_for(requests[i].path, requests[i].tree);
     const LockTarget target{.path = requests[i].path};
     const LockSearch::Query query{.stale = StaleTokens::ignore};
     const LockOutcome above = search_.find_at_or_above({&target, 1}, query);
@@ -321,11 +331,14 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   }
 
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
-  file.on_rewrite_begun(next);
   // While the token is offered to other processes, treat any change to the token as a takeover by one of them.
   // Comparing the owner is not enough, because OpenViking's own module takes over a token without changing its owner.
-  RAGFS_ASSIGN_OR_RETURN(const Update updated,
-                         io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
+  TokenUse use = file.is_offered() ? TokenUse::offered : TokenUse::shared;
+  if (token_owner == file.holder && file.state() == LockFileState::in_place && has_private_token(file)) {
+    use = TokenUse::only_ours;
+  }
+  file.on_rewrite_begun(next);
+  RAGFS_ASSIGN_OR_RETURN(const Update updated, io_.replace(file.name, file.stored, next, use, stop));
   if (updated == Update::done) return confirm(file);
   if (updated == Update::recreated) return give_up(file);
   if (updated == Update::foreign || !file.may_be_restored()) return lose(file);
@@ -443,6 +456,7 @@ LockStore::Parked FileLockStore::park(const Requests& requests, const std::strin
     const MutexLock lock(mutex_);
     offered_names_.try_emplace(owner);  // for find_outer(), if the caller has not called expect_adoption()
   }
+  for (const LockRequest& request : requests) releases_.wait_for(request.path, /*tree=*/true);
   std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);

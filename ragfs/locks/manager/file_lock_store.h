@@ -43,6 +43,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/locks/manager/background_releases.h"
 #include "ragfs/locks/manager/lock_file_io.h"
 #include "ragfs/locks/manager/lock_planner.h"
 #include "ragfs/locks/manager/lock_store.h"
@@ -187,7 +188,8 @@ class FileLockStore final : public LockStore {
   template <typename WriteToken>
   Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
   // Drops a reference to a lock file. Dropping the last reference removes the file, unless `parked` is true: the lock
-  // has then been handed off, and the file remains so that another process can take it over.
+  // has then been handed off, and the file remains so that another process can take it over. The removal of a nested
+  // lock's file may still be running when this method returns.
   void detach(const Reference& reference, bool parked);
   // Records in grants_ that `owner` now holds `requests`. `granted[i]` lists the lock files that request i uses.
   void add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted);
@@ -262,6 +264,12 @@ class FileLockStore final : public LockStore {
   bool search_skipped_ancestors(File& file);
   // Call this before `file` is released or offered. Makes its nested locks independent of it, or gives them up.
   void detach_nested(File& file);
+  // Starts the removal of `file`, whose last reference has been dropped, in the background. Returns false unless it is
+  // an exact lock of a child of an outer lock's directory.
+  bool try_release_in_background(File& file);
+  // Whether only this process may replace or remove the token of `file`: it has never been stale, and its owner has
+  // neither offered nor adopted a lock.
+  bool has_private_token(const File& file) const;
   // Removes our token from `file`, and then calls lose().
   LockStatus give_up(File& file);
   // Gives up a lock that another process may have taken: stops tracking `file` with forget(), and returns `lost`.
@@ -286,6 +294,7 @@ class FileLockStore final : public LockStore {
   // be passed on. expect_adoption() adds them. An owner's entry is erased when grants_ has no more locks of that owner.
   std::map<std::string, std::set<std::string>> offered_names_ RAGFS_GUARDED_BY(mutex_);
   RenewalQueue renewals_;
+  BackgroundReleases releases_;
 };
 
 }  // namespace ragfs

@@ -20,6 +20,8 @@ bool HeldLockFile::may_be_missing() const {
   return state == LockFileState::displaced || state == LockFileState::deleted;
 }
 
+bool HeldLockFile::is_inside_directory() const { return parent_of_locked(name) == path; }
+
 void HeldLockFile::on_first_token(LockToken token) {
   RAGFS_DCHECK(state_ == LockFileState::acquiring);
   stored = std::move(token);

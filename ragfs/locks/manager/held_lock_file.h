@@ -56,6 +56,7 @@ class HeldLockFile {
   LockFileState state() const { return state_; }
   bool has_ended() const { return state_ == LockFileState::ended; }
   bool may_be_missing() const;
+  bool is_inside_directory() const;  // false for a sidecar
   bool may_be_restored() const { return may_be_missing() && !was_removed_on_offer_; }
 
   // --- Events ---
@@ -151,6 +152,8 @@ class HeldLockFile {
   // True once it is certain that no holder of an enclosing tree has removed the file during our search. Only then may
   // the LockFileCache answer the reads of our token. May be used from any thread.
   std::atomic<bool> has_survived_search{false};
+  // True if a token has ever been stale or missing. A process that has seen that may still be about to delete the file.
+  bool has_had_gap = false;
 
   // Whether a thread is doing I/O on this lock file. Only the scoped lock FileLockStore::Exclusive changes this state,
   // under FileLockStore's mutex.

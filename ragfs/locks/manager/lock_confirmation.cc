@@ -157,6 +157,7 @@ LockStatus FileLockStore::confirm(File& file) {
   //   not read the guards of a path's ancestors, so it can lock a path below ours.
   // If a search fails with an error, give up the lock, just as after a conflict.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
+    file.has_had_gap = true;
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
     if (!is_free(planner_.search({&target, 1}, file.owner, /*threads=*/1))) return give_up(file);
     if (!is_free(search_.check_created({&target, 1}, file.owner, LockSource::storage))) return give_up(file);
@@ -182,6 +183,23 @@ bool FileLockStore::search_skipped_ancestors(File& file) {
   }
   file.on_ancestors_searched();
   return true;
+}
+
+// The outer lock's file must be in the same directory, because the directory could otherwise exist only through `file`,
+// and would then disappear after the release had returned. The removal starts under mutex_, so that the release or the
+// offer of the outer lock either waits for it or prevents it.
+bool FileLockStore::try_release_in_background(File& file) {
+  const bool is_plain = file.state() == LockFileState::in_place && file.guard == nullptr && !file.stored.tree;
+  if (!is_plain || !file.has_survived_search || file.is_inside_directory()) return false;
+  if (!io_.is_in_object_store(file.name)) return false;
+  const MutexLock lock(mutex_);
+  const FilePtr outer = find_outer({LockRequest{file.path, /*tree=*/false}}, file.owner).file;
+  if (outer == nullptr || outer->name != directory_lock_path(parent_of_locked(file.path))) return false;
+  if (offered_names_.contains(file.owner)) return false;
+  return releases_.try_start(file.path, [this, name = file.name, token = file.stored, sent = file.recent_tokens()] {
+    if (!io_.remove(name, token)) return;
+    for (const LockToken& one : sent) io_.retire(name, one);
+  });
 }
 
 void FileLockStore::detach_nested(File& file) {

@@ -26,10 +26,16 @@ class LockFileCache {
   // whose state is unknown, and may poll the log.
   virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files,
                                                LockSource source) = 0;
-  // Call this before each renewal or takeover of the token in `file`. It forgets that token, and returns a function
-  // that tells whether the log shows that the file may have been removed since this call. That function must not
-  // outlive this object or `file`.
-  virtual std::function<bool()> begin_replacement(PathView file) = 0;
+  // The steps that may follow a successful replacement of a token. They must not outlive the LockFileCache or the path.
+  struct Replacement {
+    // Whether the log shows that the file may have been removed since begin_replacement().
+    std::function<bool()> shows_removal;
+    // Remembers that the file holds `token` instead of `previous`. No other process may be able to adopt either.
+    std::function<void(std::string_view previous, std::string_view token)> remember;
+    std::shared_ptr<LockFileCache> cache = nullptr;  // for a caller that must keep the LockFileCache alive
+  };
+  // Call this before each renewal or takeover of the token in `file`. It forgets that token.
+  virtual Replacement begin_replacement(PathView file) = 0;
   // Forgets that `file` holds this process's token, so that the next read asks the object store. Call it before another
   // process can take over the token, because the invalidation log does not show such a takeover.
   virtual void forget_token(PathView file) = 0;

@@ -16,6 +16,7 @@ namespace {
 
 // The time within which the GET and the PUT of a late renewal must end; see LockFileIo::replace().
 constexpr int64_t kQuickRenewalMs = 1'000;
+constexpr int64_t kMarkerTurnTimeoutMs = 1'000;
 
 bool responds_soon(FileSystem& backend, PathView file) {
   constexpr int64_t kTimeoutMs = 5'000;
@@ -53,14 +54,14 @@ FileSystem& LockFileIo::Location::writer() const {
   return mount.counted != nullptr ? mount.counted->inner() : *mount.file_system;
 }
 
-FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
-                                                            const LockToken& next,
-                                                            std::function<bool()>* shows_removal) const {
+FlaggedResult<bool> LockFileIo::Location::compare_and_write(
+    const Context& ctx, std::string_view expected, const LockToken& next,
+    std::optional<LockFileCache::Replacement>* replacement) const {
   const std::string text = lock_token_text(next);
   const std::shared_ptr<LockFileCache> known = cache();
-  const std::function<bool()> test = known != nullptr ? known->begin_replacement(within()) : nullptr;
+  const auto begun = known != nullptr ? std::optional(known->begin_replacement(within())) : std::nullopt;
   FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
-  if (swapped.has_value() && test && shows_removal != nullptr) *shows_removal = [known, test] { return test(); };
+  if (swapped.has_value() && begun && replacement != nullptr) replacement->emplace(*begun).cache = known;
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // The object store has no conditional writes. Write through the cache layer instead, which keeps other writers of the
   // file out by using its intent in the invalidation log as a lock (IntentLock).
@@ -277,6 +278,13 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file, LockS
 Result<void> LockFileIo::make_markers(const std::string& file) const {
   const auto location = locate(file);
   if (!location || is_reserved_path(location->within().parent())) return {};  // create() reports the error
+  // Threads that need the same new directory take turns, so that the later ones find it in the cache instead of racing
+  // to create it. A thread that gets no turn in time only sends more requests.
+  Result<PathLockTable::Held> turn;
+  if (location->object_locks() != nullptr) {
+    const PathLockRequest directory{location->path.view().parent(), PathLockKind::exact};
+    turn = marker_turns_.acquire({&directory, 1}, Deadline::in_ms(kMarkerTurnTimeoutMs));
+  }
   return make_marker_parents(location->writer(), Context(), location->within());
 }
 
@@ -340,7 +348,7 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
 // the lock, write and release. Our PUT then restores the file, and no later search can reveal that holder. We rule that
 // out only if both requests were quick and the log shows no removal.
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
-                                               bool exact, const Cancellation* stop) {
+                                               TokenUse use, const Cancellation* stop) {
   const auto location = locate(file);
   if (!location) return Update::missing;
   const ObjectLockSupport* const objects = location->object_locks();
@@ -357,10 +365,10 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
     // so that the next attempt is quick and the lock survives.
     Context limited = ctx;
     if (attempt == 0) limited.deadline = expiry;
-    std::function<bool()> shows_removal;
+    std::optional<LockFileCache::Replacement> replacement;
     FlaggedResult<bool> reply = false;
     if (!limited.deadline.expired()) {
-      reply = location->compare_and_write(limited, lock_token_text(old), next, &shows_removal);
+      reply = location->compare_and_write(limited, lock_token_text(old), next, &replacement);
     }
     // On some object stores, a delayed PUT could create the lock file again after we have released it, so check the
     // file in the background for a while.
@@ -369,9 +377,14 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
     RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
       stored = next;
-      return expiry.expired() && (quick.expired() || (shows_removal && shows_removal())) ? in_doubt() : Update::done;
+      // A process that has seen the old token expire may still delete the file, without the log and the new token.
+      const bool is_trusted = use == TokenUse::only_ours && !expiry.expired();
+      if (is_trusted && replacement) replacement->remember(lock_token_text(old), lock_token_text(next));
+      if (!expiry.expired()) return Update::done;
+      return quick.expired() || (replacement && replacement->shows_removal()) ? in_doubt() : Update::done;
     }
-    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch, resolve_mismatch(ctx, *location, stored, next.owner, exact));
+    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch,
+                           resolve_mismatch(ctx, *location, stored, next.owner, /*exact=*/use == TokenUse::offered));
     if (mismatch == Mismatch::missing) return Update::missing;
     if (mismatch == Mismatch::foreign) return Update::foreign;
     // An earlier PUT that got no reply has been applied, perhaps after the expiry.
@@ -383,7 +396,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
 Result<LockFileIo::Update> LockFileIo::renew_if_half_expired(const std::string& file, LockToken& stored) {
   if (!usable_until(stored.time_ns, expire_ms_ / 2).expired()) return Update::done;
   const LockToken renewed{stored.owner, Clock::system().wall_ns(), stored.tree};
-  return replace(file, stored, renewed, /*exact=*/false, /*stop=*/nullptr);
+  return replace(file, stored, renewed, TokenUse::shared, /*stop=*/nullptr);
 }
 
 Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, LockToken& stored) {

@@ -30,6 +30,7 @@
 #include "ragfs/locks/manager/lock_request.h"
 #include "ragfs/locks/manager/lock_token.h"
 #include "ragfs/locks/manager/object_lock_support.h"
+#include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs {
 
@@ -53,9 +54,15 @@ struct LockTarget {
 class LockFileIo {
  public:
   // The result of replace() and remove(). `foreign` means that the lock file holds another owner's token. If replace()
-  // was called with `exact`, it means any token other than the expected one. After `recreated`, the file holds our
-  // token, but another process may have held the lock since the previous token expired.
+  // was called with TokenUse::offered, it means any token other than the expected one. After `recreated`, the file
+  // holds our token, but another process may have held the lock since the previous token expired.
   enum class Update : uint8_t { done, missing, foreign, recreated };
+  // Who else may replace a token that this process is about to replace.
+  enum class TokenUse : uint8_t {
+    only_ours,  // nobody while it is valid, so the LockFileCache may remember the new token
+    shared,     // the receiver of an earlier handoff
+    offered,    // the receiver of a handoff that is in progress
+  };
   struct Location {
     Path path;
     Mount mount;                          // the mount in table_ that contains `path`, with all its layers
@@ -66,9 +73,9 @@ class LockFileIo {
     // implicit (S3), a lock file can make its parent directories appear or disappear, and the cache must see that. The
     // result is then the layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
-    // May set `shows_removal` to the result of LockFileCache::begin_replacement().
+    // May set `replacement` to the result of LockFileCache::begin_replacement().
     FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next,
-                                          std::function<bool()>* shows_removal = nullptr) const;
+                                          std::optional<LockFileCache::Replacement>* replacement = nullptr) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
     const ObjectLockSupport* object_locks() const;  // nullptr unless the backend is an object store
     std::shared_ptr<LockFileCache> cache() const;   // nullptr if the mount has no LockFileCache
@@ -141,12 +148,11 @@ class LockFileIo {
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
   // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
-  // Normally, that token is replaced too. With `exact`, any token other than `stored` gives the result `foreign`.
-  // Set `exact` while the lock is offered to other processes (a handoff). OpenViking's own module takes over such a
-  // lock without changing the token's owner, so a changed token may belong to the new holder. Replacing it would let
-  // both processes consider the lock theirs.
-  // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
-  Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
+  // Normally, that token is replaced too. With TokenUse::offered, any token other than `stored` gives the result
+  // `foreign`. OpenViking's own module takes over an offered lock without changing the token's owner, so a changed
+  // token may belong to the new holder. Replacing it would let both processes consider the lock theirs. `stop` is a
+  // cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
+  Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, TokenUse use,
                          const Cancellation* stop);
   // Makes the next read of `file` ask the backend instead of the LockFileCache. Call it before another process can take
   // over the token in that file.
@@ -191,6 +197,7 @@ class LockFileIo {
   const std::shared_ptr<MountTable> backends_;
   const int64_t expire_ms_;
   std::atomic<uint64_t> stale_removed_{0};
+  mutable PathLockTable marker_turns_;  // the directories for which make_markers() is running
   AbandonedTokens abandoned_{expire_ms_, [this](const std::string& file) { remove_if_abandoned(file); }};
 };
 

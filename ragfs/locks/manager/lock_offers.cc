@@ -22,11 +22,19 @@ void FileLockStore::expect_adoption(const std::string& owner) {
     }
   }
   for (const FilePtr& file : owned) {
-    io_.forget_token(file->name);
     if (!io_.is_in_object_store(file->name)) continue;
+    releases_.wait_for(file->path, /*tree=*/true);
     const Exclusive exclusive(*this, *file);
+    io_.forget_token(file->name);  // only now, because a running renewal would make the cache remember its token
     detach_nested(*file);
   }
+}
+
+// A file without references is being taken over, and adopt() records that only afterwards.
+bool FileLockStore::has_private_token(const File& file) const {
+  if (file.has_had_gap) return false;
+  const MutexLock lock(mutex_);
+  return !file.is_offered() && file.stored.owner == file.holder && !offered_names_.contains(file.owner);
 }
 
 // Creates the lock file. If an earlier handoff of a lock set named this file, the process that received the handoff can

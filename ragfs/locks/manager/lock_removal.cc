@@ -15,6 +15,7 @@
 namespace ragfs {
 
 Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
+  releases_.wait_for(dir.text(), /*tree=*/true);
   Removal removal;
   removal.store_ = this;
   removal.dir_ = dir.text();
