@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-# `ragfs serve` and `rclone serve http --vfs-cache-mode full` on the same delayed bucket, cold and warm.
-"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`."""
+# `ragfs serve` and `rclone serve http --vfs-cache-mode full` on the same delayed bucket, and the programs' commands.
+"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`, and four commands with those of rclone."""
 
 import argparse
 import contextlib
@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 
 import paired
+from command_rows import COMMAND_ROWS, measure_commands
 from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
 from harness.command import PROGRAM
 from harness.s3_servers import responds
@@ -166,17 +167,13 @@ def compare(call, servers: dict[str, FileServer], warm: bool, cold_rounds: int, 
     }
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/run rclone", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="finish within two minutes, using fewer rounds")
-    cold_rounds, huge_rounds, seconds, load_seconds = (9, 3, 3, 1) if parser.parse_args().quick else (31, 5, 15, 5)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+def measure_servers(bucket: DelayedBucket, work: Path, quick: bool) -> dict:
+    """Prints the table of the servers, and returns its part of the result."""
+    cold_rounds, huge_rounds, seconds, load_seconds = (9, 3, 3, 1) if quick else (31, 5, 15, 5)
     with contextlib.ExitStack() as stack:
-        work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (work / "template").mkdir()
         for name, data in FILES.items():
             (work / "template" / name).write_bytes(data)
-        bucket = stack.enter_context(DelayedBucket(work / "minio"))
         bucket.upload(work / "template", "template")
         for directory in ["warm", *(f"{name}{n}" for name in ("listed", "unlisted") for n in range(cold_rounds))]:
             bucket.clone("template", f"served/{directory}")
@@ -201,20 +198,34 @@ def main() -> None:
         {name: {**row, "spread": row["spread"]["speedup"]} for name, row in rows.items()},
     )
     print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
-    print(
-        json.dumps(
-            {
-                "bench": "rclone",
-                "rclone": run(["rclone", "version"]).split()[1],
-                "cold_speedup": rows["cold_read"]["speedup"],
-                "warm_speedup": rows["warm_read"]["speedup"],
-                **large,
-                "warm_reads_per_second": rates,
-                "s3_latency_ms": LATENCY_MS,
-                "rows": rows,
-            }
-        )
-    )
+    return {
+        "cold_speedup": rows["cold_read"]["speedup"],
+        "warm_speedup": rows["warm_read"]["speedup"],
+        **large,
+        "warm_reads_per_second": rates,
+        "rows": rows,
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/run rclone", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="finish within three minutes, using fewer rounds")
+    parser.add_argument("--rows", nargs="+", choices=["serve", *COMMAND_ROWS], default=["serve", *COMMAND_ROWS])
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+    result = {"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1], "s3_latency_ms": LATENCY_MS}
+    with contextlib.ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        bucket = stack.enter_context(DelayedBucket(work / "minio"))
+        if "serve" in options.rows:
+            result |= measure_servers(bucket, work, options.quick)
+        if commands := measure_commands(options.rows, work / "commands", bucket, 3 if options.quick else 9):
+            paired.print_table(
+                "Commands; speedup = rclone / ragfs, no_sync = with --durability none",
+                {name: {**row, "spread": row["spread"]["speedup"]} for name, row in commands.items()},
+            )
+            result["commands"] = commands
+    print(json.dumps(result))
 
 
 if __name__ == "__main__":

@@ -41,9 +41,9 @@ ROWS = [
 LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have lock files
 REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
 REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
-LIMITS = {"message": 8, "message_requests": 24, "session": 14, "commit": 48, "import": 290}
+LIMITS = {"message": 7, "message_requests": 24, "session": 14, "commit": 35, "import": 230}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
-TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in ("message", "message_requests")}
+TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in ("message", "message_requests")} | {"move": "<= 600"}
 
 
 def split_key(key: str) -> tuple[str, str]:

@@ -494,6 +494,19 @@ def rclone(result: dict) -> list[str]:
             ),
         ),
         f"With 16 clients, rclone serves {rates['rclone']:,} warm reads per second, and RAGFS {rates['ragfs']:,}.",
+        table(
+            ["command", "rclone, ms", "RAGFS, ms", "speed-up", "without syncs", "rclone's rounds", "our rounds"],
+            (
+                [
+                    name.replace("s3_", "S3: ").replace("disk_", "disk: "),
+                    row["rclone_ms"],
+                    row["ragfs_ms"],
+                    cell(row, "speedup"),
+                    *(row.get(key, "") for key in ("no_sync_speedup", "rclone_rounds", "ragfs_rounds")),
+                ]
+                for name, row in result.get("commands", {}).items()
+            ),
+        ),
     ]
 
 
