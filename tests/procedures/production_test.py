@@ -5,6 +5,7 @@ import itertools
 import json
 import re
 import shlex
+import shutil
 import subprocess
 import threading
 import time
@@ -219,6 +220,41 @@ def test_openvikings_own_collectors_and_stats(heading, tmp_path):
         assert stats["saved"]["reads"] > 0 and stats["saved"]["bytes"] > 0 and len(stats["backups"]) == 1
         assert list(stats["s3"]) == ([] if heading == DISK else ["/local"])
         assert stats["errors"] < 20, "the lookups of the missing file were counted"
+
+
+def test_a_move_to_replicas_keeps_search_and_access_rules(tmp_path):
+    secret = "viking://resources/pay.md"
+
+    def api_as(server: Server, user: str, role: str) -> Api:
+        identity = {"X-OpenViking-Account": "acme", "X-OpenViking-User": user, "X-OpenViking-Role": role}
+        return Api(server.port, headers_of(server.settings) | identity)
+
+    with running_site(tmp_path) as site:
+        old, replica = site.server(DISK), site.server(REPLICAS)
+        old.settings["server"] |= {key: replica.settings["server"][key] for key in ("auth_mode", "root_api_key")}
+        old.start()
+        root, admin = Api(old.port, {"X-API-Key": VARIABLES["ROOT_API_KEY"]}), api_as(old, "alice", "admin")
+        root.call("POST", "admin/accounts", {"account_id": "acme", "admin_user_id": "alice"})
+        root.call("PATCH", "admin/accounts/acme/settings", {"acl": {"enabled": True}})
+        for uri in (NOTE, secret):
+            admin.call("POST", "content/write", {"uri": uri, "content": "Hello", "mode": "create", "wait": True})
+        admin.call("PUT", "acl", {"uri": secret, "acl_mode": "restricted", "entries": []})
+        admin.call("POST", "system/wait", {})
+        old.stop()
+
+        shutil.copytree(Path(old.settings["storage"]["workspace"]) / "vectordb", tmp_path / "vectors/default")
+        replica.settings["storage"]["vectordb"] = site.start_vector_server()
+        shutil.copy(old.folder / "ov.conf", replica.folder / "old.conf")
+        (replica.folder / "ov.conf").write_text(json.dumps(replica.settings))
+        run_commands(replica, block("Move to replicas", "sh").replace("import copy", "import copy --accept-lost-acls"))
+        replica.start()
+        bob, admin = api_as(replica, "bob", "user"), api_as(replica, "alice", "admin")
+        assert is_found(bob) and bob.call("GET", "content/read", uri=NOTE) == "Hello"
+        assert bob.request("GET", "content/read", uri=secret)[0] == 403 and unindexed(bob, [secret])
+        assert admin.call("GET", "content/read", uri=secret) == "Hello" and not unindexed(admin, [secret])
+        later = "viking://resources/later.md"
+        admin.call("POST", "content/write", {"uri": later, "content": "Text", "mode": "create", "wait": True})
+        assert not unindexed(bob, [later])
 
 
 def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:
