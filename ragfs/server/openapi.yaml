@@ -976,7 +976,7 @@ paths:
   /api/v1/cache/invalidate:
     post:
       operationId: invalidateCache
-      summary: Invalidate the cached entries at and below a path.
+      summary: Invalidate the cached entries at and below a path, and queue the path for the backups.
       <<: *needs_admin
       requestBody:
         required: true
