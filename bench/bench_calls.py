@@ -42,7 +42,7 @@ KEYS = {
     "cold_glob": (f"disk.cold_glob.{LARGE_TREE}", ">= 1"),
     "grep_large_file": ("disk.grep_file.10MB", ">= 1"),
     "grep_again": (f"disk.grep_again.{LARGE_TREE}", ">= 4"),
-    "privacy_worst": ("disk.privacy.100KB*", ">= 1"),
+    "privacy_worst": ("disk.privacy.100KB*.[!i]*", ">= 1"),  # without is_sensitive_key, which reads no text
     "queue_size": ("disk.queue.size", ">= 1"),
     "hit_vs_uncached": ("disk.read.1KB", ""),
 }

@@ -8,6 +8,7 @@
 //   extract           [(begin, end, kind)]
 // `hits` is [(begin, end, reference)]. `ambiguous` lists the references of each hit that has several. If there are more
 // than max_replacements hits, `too_many` is True, both lists are empty and the text is unchanged.
+#include <array>
 #include <utility>
 
 #include "openviking/privacy/privacy_extractor.h"
@@ -60,18 +61,97 @@ std::unique_ptr<openviking::PrivacyMatcher> make_matcher(py::handle references, 
       without_gil([&] { return openviking::PrivacyMatcher::compile(std::move(out), std::move(placeholder_text)); }));
 }
 
-py::list hits_list(const openviking::PrivacyHits& found) {
-  py::list out;
-  for (const openviking::PrivacyHit& hit : found.hits) out.append(py::make_tuple(hit.begin, hit.end, hit.reference));
+// The parts of a result.
+struct Sanitized {
+  py::object text;
+  py::list hits;
+  py::list ambiguous;
+};
+
+// Converts ascending offsets in the UTF-8 of a str to its indexes.
+class IndexCounter {
+ public:
+  explicit IndexCounter(py::handle content)
+      : text_(text_of(content, "content")), is_ascii_(PyUnicode_IS_ASCII(content.ptr()) != 0) {}
+
+  size_t index_of(size_t offset) {
+    if (is_ascii_) return offset;
+    index_ += openviking::count_code_points(text_.substr(offset_, offset - offset_));
+    offset_ = offset;
+    return index_;
+  }
+
+ private:
+  const std::string_view text_;
+  const bool is_ascii_;
+  size_t offset_ = 0;
+  size_t index_ = 0;
+};
+
+py::object checked_object(PyObject* created) {
+  if (created == nullptr) throw py::error_already_set();
+  return py::reinterpret_steal<py::object>(created);
+}
+
+enum class WithText : bool { no, yes };
+
+// The text is joined from slices of `content`, which is much faster than decoding its UTF-8 again.
+Sanitized result_of(const openviking::PrivacyMatcher& matcher, py::handle content, const openviking::PrivacyHits& hits,
+                    WithText with_text) {
+  Sanitized out{.text = py::none(), .hits = py::list(hits.size()), .ambiguous = py::list()};
+  const py::tuple pieces(with_text == WithText::yes ? 2 * hits.size() + 1 : 0);
+  const auto slice = [&](size_t begin, size_t end) {
+    return checked_object(
+        PyUnicode_Substring(content.ptr(), static_cast<Py_ssize_t>(begin), static_cast<Py_ssize_t>(end)));
+  };
+  const auto set_piece = [&](size_t i, py::object piece) {
+    PyTuple_SET_ITEM(pieces.ptr(), static_cast<Py_ssize_t>(i), piece.release().ptr());
+  };
+  std::array<std::pair<size_t, py::object>, 16> replacements;  // by secret, so that its hits usually share one str
+  IndexCounter counter(content);
+  size_t end = 0;
+  for (size_t i = 0; i < hits.size(); ++i) {
+    auto& [secret, replacement] = replacements[hits[i].secret % replacements.size()];
+    if (!replacement || secret != hits[i].secret) replacement = python::text_object(matcher.replacement_of(hits[i]));
+    secret = hits[i].secret;
+    const size_t begin = counter.index_of(hits[i].begin);
+    if (with_text == WithText::yes) {
+      set_piece(2 * i, slice(end, begin));
+      set_piece(2 * i + 1, replacement);
+    }
+    end = counter.index_of(hits[i].end);
+    PyList_SET_ITEM(out.hits.ptr(), static_cast<Py_ssize_t>(i),
+                    py::make_tuple(begin, end, replacement).release().ptr());
+    if (matcher.is_ambiguous(hits[i])) out.ambiguous.append(py::cast(matcher.references_of(hits[i])));
+  }
+  if (with_text == WithText::yes) {
+    set_piece(2 * hits.size(), slice(end, static_cast<size_t>(PyUnicode_GET_LENGTH(content.ptr()))));
+    out.text = checked_object(PyUnicode_Join(py::str().ptr(), pieces.ptr()));
+  }
   return out;
+}
+
+// A short text takes less time than a release of the GIL.
+template <typename Function>
+auto without_gil_if_long(size_t text_size, const Function& function) {
+  constexpr size_t kMaxShortSize = 4'096;
+  return text_size <= kMaxShortSize ? function() : without_gil(function);
+}
+
+py::object sanitize(const openviking::PrivacyMatcher& self, py::handle content) {
+  const std::string_view text = text_of(content, "content");
+  const auto found = without_gil_if_long(text.size(), [&] { return self.find(text, UINT64_MAX); });
+  const Sanitized result = result_of(self, content, *found, WithText::yes);
+  return py::make_tuple(result.text, result.hits, result.ambiguous);
 }
 
 py::object sanitize_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements) {
   const std::string_view text = text_of(content, "content");
   const uint64_t max_hits = unsigned_of(max_replacements, "max_replacements");
-  const auto found = without_gil([&] { return self.find(text, max_hits); });
+  const auto found = without_gil_if_long(text.size(), [&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(content, py::list(), py::list(), true);
-  return py::make_tuple(found->text, hits_list(*found), found->ambiguous, false);
+  const Sanitized result = result_of(self, content, *found, WithText::yes);
+  return py::make_tuple(result.text, result.hits, result.ambiguous, false);
 }
 
 py::object find_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements,
@@ -81,16 +161,18 @@ py::object find_limited(const openviking::PrivacyMatcher& self, py::handle conte
   if (text.size() > unsigned_of(max_bytes, "max_content_bytes")) {
     throw_error({"OverflowError", "Content exceeds the Privacy sanitizer size limit"});
   }
-  const auto found = without_gil([&] { return self.find(text, max_hits); });
+  const auto found = without_gil_if_long(text.size(), [&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(py::list(), py::list(), true);
-  return py::make_tuple(hits_list(*found), found->ambiguous, false);
+  const Sanitized result = result_of(self, content, *found, WithText::no);
+  return py::make_tuple(result.hits, result.ambiguous, false);
 }
 
 py::list extract(py::handle content, py::handle field_name) {
-  const std::u32string text = code_points_of(content, "content");
+  std::u32string text = code_points_of(content, "content");
   std::optional<std::u32string> field;
   if (!field_name.is_none()) field = code_points_of(field_name, "field_name");
-  const auto spans = value_or_throw(without_gil([&] { return openviking::extract_credentials(text, field); }));
+  const auto spans = value_or_throw(
+      without_gil_if_long(text.size(), [&] { return openviking::extract_credentials(std::move(text), field); }));
   py::list out;
   for (const openviking::PrivacySpan& span : spans) {
     out.append(py::make_tuple(span.begin, span.end, text_object(span.kind)));
@@ -106,14 +188,7 @@ void bind_privacy(py::module_& module) {
   py::class_<openviking::PrivacyMatcher>(module, "PrivacyMatcher")
       .def(py::init(&make_matcher), arg("references_by_value"),
            arg("ambiguous_placeholder") = "{{ov_privacy:ambiguous}}")
-      .def(
-          "sanitize",
-          [](const openviking::PrivacyMatcher& self, py::handle content) {
-            const std::string_view text = text_of(content, "content");
-            const auto found = without_gil([&] { return self.find(text, UINT64_MAX); });
-            return py::make_tuple(found->text, hits_list(*found), found->ambiguous);
-          },
-          arg("content"))
+      .def("sanitize", sanitize, arg("content"))
       .def("sanitize_limited", sanitize_limited, arg("content"), arg("max_replacements"))
       .def("find_limited", find_limited, arg("content"), arg("max_replacements"), arg("max_content_bytes"));
   py::class_<Extractor>(module, "PrivacyExtractor")

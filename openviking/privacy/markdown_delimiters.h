@@ -10,7 +10,7 @@ namespace ragfs::openviking {
 
 // Replaces the delimiters of fenced blocks, `code spans` and **bold text** with spaces, which preserves offsets.
 // Delimiters inside a fenced block or a code span are ordinary text. Takes linear time, apart from a lookup per run of
-// backticks.
-std::u32string blank_markdown_delimiters(std::u32string_view text);
+// backticks. `outline` is that of `text` (ascii_outline.h).
+std::u32string blank_markdown_delimiters(std::u32string text, std::string_view outline);
 
 }  // namespace ragfs::openviking

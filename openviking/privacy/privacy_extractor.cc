@@ -3,6 +3,7 @@
 #include <array>
 #include <utility>
 
+#include "openviking/privacy/ascii_outline.h"
 #include "openviking/privacy/markdown_delimiters.h"
 #include "openviking/privacy/privacy_names.h"
 #include "openviking/privacy/privacy_references.h"
@@ -91,8 +92,11 @@ bool is_placeholder(Text value) {
 
 class CredentialFinder {
  public:
-  explicit CredentialFinder(Text text)
-      : references_(text), blanked_(blank_markdown_delimiters(text)), text_(blanked_) {}
+  explicit CredentialFinder(std::u32string text)
+      : outline_(outline_of(text)),
+        references_(outline_),
+        blanked_(blank_markdown_delimiters(std::move(text), outline_)),
+        text_(blanked_) {}
 
   ClientResult<std::vector<PrivacySpan>> run() {
     find_assignments();
@@ -142,42 +146,34 @@ class CredentialFinder {
     return {{i, end}, end};
   }
 
-  // `i` is the end of a name. Skips a separator such as `"]: ` and returns the offset of the value, or 0 if none
-  // follows. U+FF1A is the full-width colon.
-  size_t skip_separator(size_t i) const {
-    if (char_at(text_, i) == '"' || char_at(text_, i) == '\'') ++i;
-    if (char_at(text_, i) == ']') ++i;
-    i = skip(text_, i, is_blank);
-    if (!is_one_of(char_at(text_, i), U":=\uff1a") || i >= text_.size()) return 0;
-    return skip(text_, i + 1, is_blank);
+  // Returns the name in front of the separator (':' or '=') at `separator`, as in `name"] :`. The name starts a word,
+  // and not before `from`. The range is empty if there is no such name.
+  Range name_before(size_t separator, size_t from) const {
+    size_t end = skip_back(text_, separator, from, is_blank);
+    if (end > from && text_[end - 1] == ']') --end;
+    if (end > from && (text_[end - 1] == '"' || text_[end - 1] == '\'')) --end;
+    const size_t begin = skip_back(text_, end, from, [](char32_t c) { return is_name_part(fold(c)); });
+    if (begin == end || !is_name_start(fold(text_[begin])) || !is_word_start(text_, begin)) return {};
+    for (const Text two_words : {Text(U"api key"), Text(U"secret key")}) {
+      if (end - from < two_words.size()) continue;
+      const size_t first = end - two_words.size();
+      if (has_word(text_, first, two_words) && is_word_start(text_, first)) return {first, end};
+    }
+    return {begin, end};
   }
 
   // api_key: value, "password" = "value", config['token'] = 'value'
   void find_assignments() {
-    for (size_t i = 0; i < text_.size();) {
-      if (!is_name_start(fold(text_[i])) || !is_word_start(text_, i)) {
-        ++i;
-        continue;
-      }
-      size_t end = 0;
-      size_t value_start = 0;
-      for (const Text two_words : {Text(U"api key"), Text(U"secret key")}) {
-        if (!has_word(text_, i, two_words) || value_start != 0) continue;
-        end = i + two_words.size();
-        value_start = skip_separator(end);
-      }
-      if (value_start == 0) {
-        end = skip(text_, i, [](char32_t c) { return is_name_part(fold(c)); });
-        value_start = skip_separator(end);
-      }
-      const Text name = text_.substr(i, end - i);
-      i = end;
-      if (value_start == 0 || !is_sensitive_name(name)) continue;
-      Value value = value_at(value_start);
+    OutlineSearch separators(outline_, std::array{':', '=', kOutlinedFullWidthColon});
+    for (size_t from = 0, i = separators.find(0); i != Text::npos; i = separators.find(from)) {
+      const Text name = slice(name_before(i, from));
+      from = i + 1;
+      if (name.empty() || !is_sensitive_name(name)) continue;
+      Value value = value_at(skip(text_, i + 1, is_blank));
       const size_t after_scheme = skip_scheme(text_, value.range.begin);
       if (after_scheme != value.range.begin && is_authorization(name)) value = value_at(after_scheme);
       add(value.range, to_snake_case(name));
-      i = value.next;
+      from = value.next;
     }
   }
 
@@ -246,7 +242,7 @@ class CredentialFinder {
   void find_options() {
     // A login without a password is searched for further options. The budget keeps the total time linear.
     size_t rescan_budget = kMaxPrivacyCharacters;
-    for (size_t i = text_.find('-'); i != Text::npos; i = text_.find('-', i)) {
+    for (size_t i = outline_.find('-'); i != Text::npos; i = outline_.find('-', i)) {
       std::optional<Option> option = is_word_start(text_, i) ? option_at(i) : std::nullopt;
       ++i;
       if (!option || text_.substr(option->argument).starts_with(U"--")) continue;
@@ -262,36 +258,44 @@ class CredentialFinder {
     }
   }
 
-  // Tokens with a well-known prefix, and AWS key IDs (AKIA, ASIA). "sagA" holds the first letters of all prefixes.
-  void find_tokens() {
-    constexpr std::array<Text, 11> kPrefixes = {U"sk-",  U"ak-",  U"ark-", U"AKLT", U"AKTP",       U"ghp_",
-                                                U"gho_", U"ghu_", U"ghs_", U"ghr_", U"github_pat_"};
+  // Returns the end of the token with a well-known prefix, or of the AWS key ID (AKIA, ASIA), that starts at `i`.
+  // Returns 0 if there is none. "sagA" holds the first letters of all prefixes.
+  size_t token_end_at(size_t i) const {
+    static constexpr std::array<Text, 11> kPrefixes = {U"sk-",  U"ak-",  U"ark-", U"AKLT", U"AKTP",       U"ghp_",
+                                                       U"gho_", U"ghu_", U"ghs_", U"ghr_", U"github_pat_"};
     constexpr size_t kMinTokenLength = 16;
-    for (size_t i = 0; i < text_.size(); ++i) {
-      if (!is_one_of(text_[i], U"sagA") || !is_word_start(text_, i)) continue;
-      const Text rest = text_.substr(i);
-      size_t end = 0;
-      for (const Text prefix : kPrefixes) {
-        if (!rest.starts_with(prefix)) continue;
-        const size_t token_end = skip(text_, i + prefix.size(), is_token);
-        if (token_end - i - prefix.size() >= kMinTokenLength) end = token_end;
-      }
-      if (rest.starts_with(U"AKIA") || rest.starts_with(U"ASIA")) {
-        const size_t id_end = skip(text_, i + 4, [](char32_t c) { return is_digit(c) || (c >= 'A' && c <= 'Z'); });
-        const char32_t next = char_at(text_, id_end);
-        // A key ID has exactly 16 characters after its prefix. Of the token characters, only '*' may follow it.
-        if (id_end == i + 4 + kMinTokenLength && (next == '*' || !is_token(next))) end = id_end;
-      }
-      if (end == 0) continue;
-      add({i, end}, U"credential");
-      i = end - 1;
+    if (!is_one_of(text_[i], U"sagA") || !is_word_start(text_, i)) return 0;
+    const std::string_view rest = std::string_view(outline_).substr(i);
+    if (rest.starts_with("AKIA") || rest.starts_with("ASIA")) {
+      const size_t end = skip(text_, i + 4, [](char32_t c) { return is_digit(c) || (c >= 'A' && c <= 'Z'); });
+      const char32_t next = char_at(text_, end);
+      // A key ID has exactly 16 characters after its prefix. Of the token characters, only '*' may follow it.
+      return end == i + 4 + kMinTokenLength && (next == '*' || !is_token(next)) ? end : 0;
+    }
+    for (const Text prefix : kPrefixes) {
+      if (!text_.substr(i).starts_with(prefix)) continue;
+      const size_t end = skip(text_, i + prefix.size(), is_token);
+      return end - i - prefix.size() >= kMinTokenLength ? end : 0;
+    }
+    return 0;
+  }
+
+  // Each prefix has one of the searched characters, and only lower-case letters in front of it.
+  void find_tokens() {
+    OutlineSearch marks(outline_, std::array{'-', '_', 'A'});
+    for (size_t from = 0, i = marks.find(0); i != Text::npos; i = marks.find(from)) {
+      const size_t begin = skip_back(text_, i, from, [](char32_t c) { return c >= 'a' && c <= 'z'; });
+      const size_t end = token_end_at(begin);
+      if (end != 0) add({begin, end}, U"credential");
+      from = std::max(end, i + 1);
     }
   }
 
   void find_bearers() {
     constexpr Text kBearer = U"bearer";
-    for (size_t i = 0; i < text_.size(); ++i) {
-      if (!is_one_of(text_[i], U"bB") || !has_word(text_, i, kBearer) || (i > 0 && is_word(text_[i - 1]))) continue;
+    OutlineSearch initials(outline_, std::array{'b', 'B'});
+    for (size_t i = initials.find(0); i != Text::npos; i = initials.find(i + 1)) {
+      if (!has_word(text_, i, kBearer) || (i > 0 && is_word(text_[i - 1]))) continue;
       const size_t begin = skip(text_, i + kBearer.size(), is_blank);
       if (begin == i + kBearer.size()) continue;
       const size_t end = skip_with_brackets(text_, begin, [](char32_t c) { return is_token(fold(c)); });
@@ -316,6 +320,7 @@ class CredentialFinder {
     return out;
   }
 
+  const std::string outline_;  // of the input
   const References references_;
   const std::u32string blanked_;  // the input with Markdown delimiters replaced by spaces; offsets are unchanged
   const Text text_;               // a view of `blanked_`
@@ -324,11 +329,11 @@ class CredentialFinder {
 
 }  // namespace
 
-ClientResult<std::vector<PrivacySpan>> extract_credentials(Text text, std::optional<Text> field) {
+ClientResult<std::vector<PrivacySpan>> extract_credentials(std::u32string text, std::optional<Text> field) {
   if (text.size() > kMaxPrivacyCharacters) return fail_with("ValueError", "Privacy extraction text limit exceeded");
-  if (!field || !is_sensitive_name(*field)) return CredentialFinder(text).run();
+  if (!field || !is_sensitive_name(*field)) return CredentialFinder(std::move(text)).run();
   const size_t begin = is_authorization(*field) ? skip_scheme(text, 0) : 0;
-  if (is_placeholder(text.substr(begin))) return std::vector<PrivacySpan>();
+  if (is_placeholder(Text(text).substr(begin))) return std::vector<PrivacySpan>();
   return std::vector<PrivacySpan>{{begin, text.size(), to_snake_case(*field)}};
 }
 

@@ -32,7 +32,7 @@ bool is_sensitive_name(std::u32string_view name);
 // sensitive, the whole text is one span, unless it is a reference to a secret. For an authorization field, that span
 // starts after a leading "Bearer " or "Basic ".
 // Errors: ValueError if a limit above is exceeded.
-ClientResult<std::vector<PrivacySpan>> extract_credentials(std::u32string_view text,
+ClientResult<std::vector<PrivacySpan>> extract_credentials(std::u32string text,
                                                            std::optional<std::u32string_view> field);
 
 }  // namespace ragfs::openviking

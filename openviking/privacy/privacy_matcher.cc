@@ -1,8 +1,7 @@
 #include "openviking/privacy/privacy_matcher.h"
 
-#include <re2/re2.h>
-
 #include <algorithm>
+#include <cstring>
 #include <utility>
 
 #include "openviking/privacy/privacy_references.h"
@@ -10,73 +9,76 @@
 namespace ragfs::openviking {
 namespace {
 
-constexpr int64_t kMaxProgramBytes = int64_t{1} << 30;  // RE2's memory limit, which bounds the total size of secrets
+// Looks for references only on the lines that have a hit, because a reference never spans lines.
+class ReferenceCursor {
+ public:
+  explicit ReferenceCursor(std::string_view text) : text_(text) {}
 
-size_t count_code_points(std::string_view text) {
-  return static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (c & 0xc0) != 0x80; }));
-}
+  // Whether any reference overlaps the range [begin, end), which must follow the range of the previous call.
+  bool overlaps(size_t begin, size_t end) {
+    const void* const newline = ::memrchr(text_.data() + searched_, '\n', begin - searched_);
+    if (newline != nullptr) searched_ = static_cast<size_t>(static_cast<const char*>(newline) - text_.data());
+    const std::string_view head = text_.substr(0, end);
+    for (size_t i = head.find('{', searched_); i != std::string_view::npos; i = head.find('{', i + 1)) {
+      if (const size_t size = References::size_at_start(text_.substr(i))) last_end_ = i + size;
+    }
+    searched_ = end;
+    return last_end_ > begin;
+  }
+
+ private:
+  std::string_view text_;
+  size_t searched_ = 0;
+  size_t last_end_ = 0;  // of the last reference that was found
+};
 
 }  // namespace
 
-PrivacyMatcher::PrivacyMatcher() = default;
-PrivacyMatcher::~PrivacyMatcher() = default;
-
 ClientResult<std::unique_ptr<PrivacyMatcher>> PrivacyMatcher::compile(
     std::map<std::string, std::vector<std::string>> references, std::string ambiguous_placeholder) {
-  std::unique_ptr<PrivacyMatcher> matcher(new PrivacyMatcher());
-  matcher->placeholder_ = std::move(ambiguous_placeholder);
-  std::string pattern;
+  std::vector<std::string> secrets;
+  std::vector<std::vector<std::string>> lists;
   for (auto& [secret, names] : references) {
     if (secret.empty()) return fail_with("ValueError", "privacy match pattern must not be empty");
     if (names.empty()) return fail_with("ValueError", "privacy match pattern requires at least one reference");
     std::ranges::sort(names);
     const auto repeated = std::ranges::unique(names);
     names.erase(repeated.begin(), repeated.end());
-    if (!pattern.empty()) pattern += '|';
-    pattern += re2::RE2::QuoteMeta(secret);
-    matcher->references_.emplace(secret, std::move(names));
+    secrets.push_back(secret);
+    lists.push_back(std::move(names));
   }
-  if (pattern.empty()) return matcher;
-  // Not Latin-1: in that mode, RE2 (2022-06) misses alternatives that begin with the same non-ASCII byte.
-  re2::RE2::Options options;
-  options.set_encoding(re2::RE2::Options::EncodingUTF8);
-  options.set_longest_match(true);
-  options.set_log_errors(false);
-  options.set_max_mem(kMaxProgramBytes);
-  matcher->pattern_ = std::make_unique<re2::RE2>("(" + pattern + ")", options);
-  if (!matcher->pattern_->ok()) {
-    return fail_with("ValueError", "privacy match patterns cannot be compiled: " + matcher->pattern_->error());
-  }
-  return matcher;
+  return std::unique_ptr<PrivacyMatcher>(
+      new PrivacyMatcher(std::move(secrets), std::move(lists), std::move(ambiguous_placeholder)));
 }
 
 std::optional<PrivacyHits> PrivacyMatcher::find(std::string_view text, uint64_t max_hits) const {
-  PrivacyHits found;
-  const References existing(text);
-  size_t offset = 0;  // bytes of `text` that are in `found`
-  size_t search_from = 0;
-  size_t code_points_before = 0;
-  re2::StringPiece hit;
-  while (pattern_ != nullptr &&
-         pattern_->Match({text.data(), text.size()}, search_from, text.size(), re2::RE2::UNANCHORED, &hit, 1)) {
-    const auto at = static_cast<size_t>(hit.data() - text.data());
-    search_from = at + hit.size();
-    if (existing.overlap(at, search_from)) continue;
-    if (found.hits.size() >= max_hits) return std::nullopt;
-    const std::string_view between = text.substr(offset, at - offset);
-    const std::vector<std::string>& names = references_.at(std::string(hit.data(), hit.size()));
-    if (names.size() > 1) found.ambiguous.push_back(names);
-    PrivacyHit entry;
-    entry.begin = code_points_before + count_code_points(between);
-    entry.end = entry.begin + count_code_points({hit.data(), hit.size()});
-    entry.reference = names.size() > 1 ? placeholder_ : names.front();
-    found.text.append(between).append(entry.reference);
-    code_points_before = entry.end;
-    offset = search_from;
-    found.hits.push_back(std::move(entry));
+  PrivacyHits hits;
+  ReferenceCursor existing(text);
+  for (auto hit = search_.find(text, 0); hit; hit = search_.find(text, hit->end)) {
+    if (existing.overlaps(hit->begin, hit->end)) continue;
+    if (hits.size() >= max_hits) return std::nullopt;
+    hits.push_back(*hit);
   }
-  found.text.append(text.substr(offset));
-  return found;
+  return hits;
+}
+
+size_t count_code_points(std::string_view text) {
+  constexpr size_t kBlock = 128;  // the compiler vectorizes only a loop of a known length
+  const auto starts_code_point = [](char c) { return static_cast<int8_t>(c) >= -0x40; };
+  size_t count = 0;
+  for (; text.size() >= kBlock; text.remove_prefix(kBlock)) {
+    uint8_t in_block = 0;
+    for (size_t i = 0; i < kBlock; ++i)
+      in_block = static_cast<uint8_t>(in_block + (starts_code_point(text[i]) ? 1 : 0));
+    count += in_block;
+  }
+  // Each byte that continues a code point sets one bit, and the product adds those bits in its highest byte.
+  constexpr uint64_t kLowBits = 0x0101010101010101;
+  for (uint64_t word = 0; text.size() >= sizeof(word); text.remove_prefix(sizeof(word))) {
+    std::memcpy(&word, text.data(), sizeof(word));
+    count += sizeof(word) - ((((word >> 7) & ~(word >> 6) & kLowBits) * kLowBits) >> 56);
+  }
+  return count + static_cast<size_t>(std::ranges::count_if(text, starts_code_point));
 }
 
 }  // namespace ragfs::openviking

@@ -54,8 +54,9 @@ bool is_known(std::u32string_view name) { return std::ranges::find(kSensitiveNam
 
 std::u32string lower(std::u32string_view text) {
   std::u32string out;
+  out.reserve(text.size());
   for (const char32_t c : text) {
-    out += static_cast<char32_t>(Py_UNICODE_TOLOWER(c));
+    out += c < 0x80 ? static_cast<char32_t>(Py_TOLOWER(c)) : static_cast<char32_t>(Py_UNICODE_TOLOWER(c));
     if (c == U'\u0130') out += U'\u0307';  // the only letter whose lower case has two characters
   }
   return out;
@@ -80,6 +81,7 @@ bool is_sensitive_name(std::u32string_view name) {
     return plain.starts_with(prefix) && is_known(std::u32string_view(plain).substr(prefix.size()));
   };
   if (std::ranges::any_of(kVendorPrefixes, has_vendor_prefix)) return true;
+  if (name.find_first_of(U"-_") == name.npos) return false;  // each suffix has a separator
   std::u32string snake = lower(name);
   std::ranges::replace(snake, U'-', U'_');
   return std::ranges::any_of(kSensitiveSuffixes, [&](std::u32string_view suffix) { return snake.ends_with(suffix); });
@@ -87,6 +89,7 @@ bool is_sensitive_name(std::u32string_view name) {
 
 std::u32string to_snake_case(std::u32string_view name) {
   std::u32string out;
+  out.reserve(name.size());
   char32_t previous = 0;
   for (const char32_t c : name) {
     const bool begins_word = c >= 'A' && c <= 'Z' && ((previous >= 'a' && previous <= 'z') || is_digit(previous));

@@ -12,7 +12,7 @@ namespace ragfs::openviking {
 
 // is_space() and is_word() equal \s and \w of Python's regular expressions.
 inline bool is_space(char32_t c) { return Py_UNICODE_ISSPACE(c) != 0; }
-inline bool is_word(char32_t c) { return c == '_' || Py_UNICODE_ISALNUM(c) != 0; }
+inline bool is_word(char32_t c) { return c == '_' || (c < 0x80 ? Py_ISALNUM(c) != 0 : Py_UNICODE_ISALNUM(c) != 0); }
 inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }
 inline bool is_ascii_letter(char32_t c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 inline bool is_digit(char32_t c) { return c >= '0' && c <= '9'; }
@@ -25,6 +25,13 @@ inline bool is_one_of(char32_t c, std::u32string_view set) { return set.find(c) 
 template <typename Predicate>
 size_t skip(std::u32string_view text, size_t i, const Predicate& predicate) {
   while (i < text.size() && predicate(text[i])) ++i;
+  return i;
+}
+
+// Returns the offset after the last character before `i` that does not satisfy `predicate`, but at least `from`.
+template <typename Predicate>
+size_t skip_back(std::u32string_view text, size_t i, size_t from, const Predicate& predicate) {
+  while (i > from && predicate(text[i - 1])) --i;
   return i;
 }
 

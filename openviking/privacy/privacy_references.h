@@ -9,11 +9,10 @@
 
 namespace ragfs::openviking {
 
-// The references in one text, which is UTF-8 (char) or UTF-32 (char32_t). Offsets count its elements.
+// The references in one text, which is UTF-8 or an outline (ascii_outline.h). Offsets count its bytes.
 class References {
  public:
-  template <typename Char>
-  explicit References(std::basic_string_view<Char> text) {
+  explicit References(std::string_view text) {
     for (size_t i = text.find('{'); i != text.npos; i = text.find('{', i + 1)) {
       if (const size_t size = size_at_start(text.substr(i))) ranges_.push_back({i, i + size});
     }
@@ -39,11 +38,6 @@ class References {
     return i > name && skip("}}") ? i : 0;
   }
 
-  // Whether any reference overlaps the range [begin, end).
-  bool overlap(size_t begin, size_t end) const {
-    const auto next = std::ranges::upper_bound(ranges_, begin, {}, &Range::end);
-    return next != ranges_.end() && next->begin < end;
-  }
   // Whether a single reference contains the whole range [begin, end).
   bool contain(size_t begin, size_t end) const {
     const auto next = std::ranges::upper_bound(ranges_, begin, {}, &Range::end);

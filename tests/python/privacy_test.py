@@ -78,3 +78,29 @@ print("done")
 
 def test_secrets_with_a_common_non_ascii_prefix_are_replaced():
     assert run_python("-c", COMMON_PREFIXES) == "done"
+
+
+ANY_LENGTH = r"""
+import random, re, sys
+import ragfs_python
+rng = random.Random(int(sys.argv[1]))
+for _ in range(600):
+    letters, shortest = rng.choice(["ab", "abcdefgh", "a\0\u00e9\u4e2d\U0001f600"]), rng.randint(1, rng.choice([5, 45]))
+    def word(least, most):
+        return "".join(rng.choices(letters, k=rng.randint(least, most)))
+    secrets = [word(shortest, shortest + 9) for _ in range(rng.choice([1, 2, 5, 20, 40]))]
+    secrets += [rng.choice(secrets) + word(1, 3) for _ in range(rng.randint(0, 3))]
+    parts = [*secrets, *(secret[:-1] for secret in secrets), word(0, 5), word(0, 200), " " * rng.randint(0, 300)]
+    text = "".join(rng.choices(parts, k=rng.randint(0, 12)))
+    references = {secret: [f"R{number}"] for number, secret in enumerate(secrets)}
+    pattern = re.compile("|".join(map(re.escape, sorted(references, key=len, reverse=True))))
+    hits = [(*match.span(), references[match[0]][0]) for match in pattern.finditer(text)]
+    expected = (pattern.sub(lambda match: references[match[0]][0], text), hits, [])
+    assert ragfs_python.PrivacyMatcher(references).sanitize(text) == expected, ascii((secrets, text))
+print("done")
+"""
+
+
+@pytest.mark.seeded
+def test_secrets_of_any_length_are_found_at_any_offset():
+    assert run_python("-c", ANY_LENGTH, str(stress_seed(default=7))) == "done"
