@@ -9,9 +9,11 @@ import argparse
 import contextlib
 import json
 import random
+import shutil
 import statistics
 import tempfile
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
@@ -114,7 +116,10 @@ def measure_disk(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
             for directory in directories_of_trees(scenarios):
                 calls_scenarios.write_directory(resources / directory)
         sites[name] = SiteProcess(module, work / name, REPEATS["disk"], None)
-    return measure_all("disk", scenarios, sites, rounds, {})
+    rows = measure_all("disk", scenarios, sites, rounds, {})
+    with ThreadPoolExecutor(32) as pool:  # one thread can take minutes, if each removal waits for a discard
+        list(pool.map(shutil.rmtree, list(work.glob(f"*/viking/{RESOURCES}/tree*/*"))))
+    return rows
 
 
 def measure_s3(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
@@ -172,7 +177,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run calls", description=__doc__)
     parser.add_argument("--quick", action="store_true", help=f"fewer rounds, and {QUICK_S3_TREE} files on S3")
     parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*', 's3.git' or 'disk.privacy*'")
-    parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 5 on a disk and 2 on S3")
+    parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 3 on a disk and 1 on S3")
     parser.add_argument("--list", action="store_true", help="print the scenarios that --only selects from")
     return parser.parse_args()
 
@@ -180,8 +185,8 @@ def parse_options() -> argparse.Namespace:
 def main() -> None:
     options = parse_options()
     plans = {
-        "disk": (measure_disk, calls_scenarios.on_a_disk(LARGE_TREE), 5),
-        "s3": (measure_s3, calls_scenarios.on_any_storage(QUICK_S3_TREE if options.quick else LARGE_TREE), 2),
+        "disk": (measure_disk, calls_scenarios.on_a_disk(LARGE_TREE), 3),
+        "s3": (measure_s3, calls_scenarios.on_any_storage(QUICK_S3_TREE if options.quick else LARGE_TREE), 1),
     }
     selected = {
         storage: [one for one in scenarios if any(fnmatch(f"{storage}.{one.name}", p) for p in options.only or ["*"])]

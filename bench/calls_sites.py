@@ -73,7 +73,16 @@ class Site:
 _sites: list[Site] = []  # the only site of a child process
 
 
+def _drop_inherited_sockets() -> None:
+    """A copy of a proxy's socket would keep its connection open, so the client would not notice that it has ended."""
+    null = os.open(os.devnull, os.O_RDONLY)
+    for link in Path("/proc/self/fd").iterdir():
+        if link.is_socket() and int(link.name) > 2:
+            os.dup2(null, int(link.name))
+
+
 def _open(module: Path, home: Path, repeats: int, timing: ctypes.c_bool) -> None:
+    _drop_inherited_sockets()
     os.environ.update(HOME=str(home), OPENVIKING_CONFIG_FILE=str(home / "ov.conf"), AWS_EC2_METADATA_DISABLED="true")
     os.environ["RAGFS_CONFIG"] = str(home / "ragfs.yaml") if (home / "ragfs.yaml").exists() else ""
     sys.path.insert(0, str(module))

@@ -1,5 +1,6 @@
 """`bench/run calls` times every method of the Python module, and its result can be shown."""
 
+import ast
 import re
 
 import bench_calls
@@ -10,9 +11,10 @@ from paired import Samples
 
 
 def test_every_method_is_timed_or_has_a_reason_not_to_be():
-    methods = set(
-        re.findall(r"^    def ([a-z]\w+)\(", source.text("python/stubs/ragfs_python-stubs/__init__.pyi"), re.M)
-    )
+    stubs = ast.parse(source.text("python/stubs/ragfs_python-stubs/__init__.pyi"))
+    classes = [node for node in stubs.body if isinstance(node, ast.ClassDef) and not node.name.startswith("_")]
+    members = [member for node in classes for member in node.body]
+    methods = {node.name for node in members if isinstance(node, ast.FunctionDef) and not node.name.startswith("_")}
     exempt = set(" ".join(calls_scenarios.NOT_TIMED.values()).split())
     used = set(re.findall(r'(?:client\.|matcher\.|extractor\.|")(\w+)', source.text("bench/calls_scenarios.py")))
     assert len(methods) > 50 and exempt <= methods
