@@ -64,21 +64,21 @@ std::optional<PrivacyHits> PrivacyMatcher::find(std::string_view text, uint64_t 
 
 size_t count_code_points(std::string_view text) {
   constexpr size_t kBlock = 128;  // the compiler vectorizes only a loop of a known length
-  const auto starts_code_point = [](char c) { return static_cast<int8_t>(c) >= -0x40; };
-  size_t count = 0;
+  const auto is_continuation = [](char c) { return static_cast<int8_t>(c) < -0x40; };
+  size_t count = text.size();
   for (; text.size() >= kBlock; text.remove_prefix(kBlock)) {
     uint8_t in_block = 0;
-    for (size_t i = 0; i < kBlock; ++i)
-      in_block = static_cast<uint8_t>(in_block + (starts_code_point(text[i]) ? 1 : 0));
-    count += in_block;
+#pragma GCC unroll 8
+    for (size_t i = 0; i < kBlock; ++i) in_block = static_cast<uint8_t>(in_block + (is_continuation(text[i]) ? 1 : 0));
+    count -= in_block;
   }
-  // Each byte that continues a code point sets one bit, and the product adds those bits in its highest byte.
+  // Each continuation byte sets one bit, and the product adds those bits in its highest byte.
   constexpr uint64_t kLowBits = 0x0101010101010101;
   for (uint64_t word = 0; text.size() >= sizeof(word); text.remove_prefix(sizeof(word))) {
     std::memcpy(&word, text.data(), sizeof(word));
-    count += sizeof(word) - ((((word >> 7) & ~(word >> 6) & kLowBits) * kLowBits) >> 56);
+    count -= (((word >> 7) & ~(word >> 6) & kLowBits) * kLowBits) >> 56;
   }
-  return count + static_cast<size_t>(std::ranges::count_if(text, starts_code_point));
+  return count - static_cast<size_t>(std::ranges::count_if(text, is_continuation));
 }
 
 }  // namespace ragfs::openviking
