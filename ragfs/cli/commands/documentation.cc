@@ -37,7 +37,7 @@ constexpr const char* kCacheNote =
     "`ragfs shell`, or the Python module in OpenViking. With `--server` they act on that server, and inside\n"
     "`ragfs shell` on the shell's own cache. If no process is running, they fail with exit code 6. The exceptions are\n"
     "`doctor`, and `cache flush`, `invalidate`, `verify`, `top`, `warm` and `purge` on a cache that\n"
-    "outlives processes, such as Redis or a cache disk.\n";
+    "outlives processes, such as Redis or a cache disk. `cache invalidate` also runs if the tree has backups.\n";
 
 // Escapes hyphens, backslashes, and a leading dot or quote, which roff would interpret.
 std::string escape_roff(std::string_view text) {
