@@ -169,7 +169,10 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
 ExitCode run_stat(Session& session, const std::vector<std::string>& raw_paths) {
   Console& console = session.console();
   JsonArrayBuffer files;
-  const auto print_batch = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
+  // The cache would list the parent to answer later calls, which is wasted if the cache ends with this command.
+  const bool has_own_cache = !session.in_shell() && !session.options().root.empty() && !session.options().cache.given();
+  const auto print_batch = [&](Instance& instance, Context context, std::span<const PathView> paths) {
+    if (has_own_cache && raw_paths.size() == 1) context.bypass.cache = true;
     ExitCode code = ExitCode::ok;
     const auto infos = instance.fs().stat_many(context, paths);
     for (size_t i = 0; i < infos.size(); ++i) {
