@@ -84,6 +84,20 @@ TEST_P(QueueTest, DeliversInOrderAndDeletesOnAcknowledge) {
   EXPECT_EQ(store_->push("no", {}).error().code, ErrorCode::not_found);
 }
 
+TEST_P(QueueTest, StatusIgnoresAnyNumberOfMessagesInOtherQueues) {
+  config_.durability = Durability::none;
+  store_ = open();
+  for (const char* name : {"p", "q", "q/nested"}) ASSERT_TRUE(store_->create(name).has_value());
+  for (const char* data : {"one", "two", "three"}) push(*store_, data);
+  EXPECT_EQ(take(*store_).data, "one");
+  for (int others = 0; others < 80; ++others) {
+    EXPECT_EQ(store_->status("q")->pending, 2U) << others;
+    EXPECT_EQ(store_->status("q")->processing, 1U) << others;
+    ASSERT_TRUE(store_->push(others % 2 == 0 ? "p" : "q/nested", {random_uuid(), "other", 0}).has_value());
+  }
+  EXPECT_EQ(store_->status("no").error().code, ErrorCode::not_found);
+}
+
 TEST_P(QueueTest, RemoveDeletesOnlyNestedQueues) {
   store_ = open();
   for (const char* name : {"a_b", "a_b/c", "a_bc", "aXb/c", "A_b"}) ASSERT_TRUE(store_->create(name).has_value());

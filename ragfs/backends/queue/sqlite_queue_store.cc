@@ -63,6 +63,19 @@ CREATE INDEX IF NOT EXISTS idx_queue_consumer ON queue_messages(consumer, proces
 INSERT OR IGNORE INTO queue_metadata (queue_name) SELECT DISTINCT queue_name FROM queue_messages;
 )sql";
 
+// Returns the numbers of all and of the processing messages of one queue, or no row if there is no such queue.
+// SQLite counts a whole table by its pages, but a part of it row by row. Usually only one queue has a backlog, so if
+// the other queues have few messages, these are subtracted from the table's count.
+constexpr std::string_view kCountMessages = R"sql(
+SELECT CASE WHEN others < 32 THEN (SELECT COUNT(*) FROM queue_messages) - others
+            ELSE (SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1) END,
+       (SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1 AND status = 'processing')
+FROM (SELECT COUNT(*) AS others
+      FROM (SELECT 1 FROM queue_messages WHERE queue_name < ?1
+            UNION ALL SELECT 1 FROM queue_messages WHERE queue_name > ?1 LIMIT 32))
+WHERE EXISTS (SELECT 1 FROM queue_metadata WHERE queue_name = ?1)
+)sql";
+
 // The locks that show which consumers are running. Thread-safe.
 class ConsumerLocks {
  public:
@@ -433,11 +446,7 @@ Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view qu
 
 Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
   RAGFS_RETURN_IF_ERROR(recover());
-  RAGFS_ASSIGN_OR_RETURN(const auto counts,
-                         query("SELECT (SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1), "
-                               "(SELECT COUNT(*) FROM queue_messages WHERE queue_name = ?1 AND status = 'processing') "
-                               "FROM queue_metadata WHERE queue_name = ?1",
-                               {queue}));
+  RAGFS_ASSIGN_OR_RETURN(const auto counts, query(kCountMessages, {queue}));
   if (counts.rows.empty()) return queue_not_found(queue);
   const auto all = static_cast<uint64_t>(counts.rows.front()[0].number);
   const auto processing = static_cast<uint64_t>(counts.rows.front()[1].number);
