@@ -94,7 +94,8 @@ def searches_use_the_cache_and_see_changes(root: Path) -> None:
     assert len(client.glob_directory("/local/d", "*.md")["entries"]) == 401
     assert client._try_ls("/local/d") is None, "the first glob has read the attributes of every file"
     assert found() == (["399.md"], 401)
-    assert client._try_read("/local/d/7.md") == b"hay\n" and client._try_read("/local/d/large.md") is None
+    assert wait_until(lambda: found() and client._try_read("/local/d/7.md") == b"hay\n")  # a lease may have ended
+    assert client._try_read("/local/d/large.md") is None
     assert wait_until(lambda: found() and client._try_ls("/local/d"))
     for number in range(10):
         (root / f"d/{number}.md").write_text("needle\n")
