@@ -4,13 +4,17 @@ The rules are those of fsspec, with one addition: a name that exists is never a 
 Thread safety: no shared state.
 """
 
+import collections
+import contextlib
 import errno
 import glob
 import itertools
+import math
 import os
+import posixpath
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from fsspec import AbstractFileSystem
@@ -92,15 +96,48 @@ def are_independent(copies: list[tuple[str, str]], same_file_system: bool) -> bo
     return len(targets) == len(copies) and not (same_file_system and any(source in targets for source, _ in copies))
 
 
+def parents_first(copies: list[tuple[str, str]]) -> list[list[tuple[str, str]]]:
+    """Returns stages in which each directory precedes its entries.
+
+    On S3, a directory that an entry has already implied gets no marker, so it would disappear with its last file.
+    """
+    parents = {posixpath.dirname(target) for _, target in copies}
+    stages = collections.defaultdict(list)
+    for source, target in copies:
+        stages[target.count("/") if target in parents else math.inf].append((source, target))
+    return [stages[depth] for depth in sorted(stages)]
+
+
 def concurrently(work: Callable[[Item], Value], items: Iterable[Item], may_overlap: bool = True) -> Iterator[Value]:
     """Like map(). The module releases the GIL, so the requests of the threads overlap."""
     remaining = iter(items)
-    batch = list(itertools.islice(remaining, BATCH_SIZE))
-    # Python refuses new tasks for a pool once the main thread has ended.
-    if len(batch) < 2 or not may_overlap or not threading.main_thread().is_alive():
-        yield from map(work, itertools.chain(batch, remaining))
-        return
-    with ThreadPoolExecutor(THREADS, "ragfs") as pool:
-        while batch:
-            yield from pool.map(work, batch)
-            batch = list(itertools.islice(remaining, BATCH_SIZE))
+    while batch := list(itertools.islice(remaining, BATCH_SIZE)):
+        yield from _in_threads(work, batch) if may_overlap and len(batch) > 1 else map(work, batch)
+
+
+def _in_threads(work: Callable[[Item], Value], batch: list[Item]) -> Iterator[Value]:
+    """Uses no ThreadPoolExecutor, because that refuses tasks from the moment the main thread ends."""
+    results: list[Future[Value]] = [Future() for _ in batch]
+    waiting = collections.deque(zip(batch, results))
+
+    def serve() -> None:
+        with contextlib.suppress(IndexError):  # no task is left
+            while True:
+                item, result = waiting.popleft()
+                try:
+                    result.set_result(work(item))
+                except BaseException as error:
+                    result.set_exception(error)
+
+    threads: list[threading.Thread] = []
+    try:
+        with contextlib.suppress(RuntimeError):  # Python 3.12 and later start no thread at exit
+            while waiting and len(threads) < min(THREADS, len(batch)):
+                thread = threading.Thread(target=serve, name="ragfs")
+                thread.start()
+                threads.append(thread)
+        yield from (result.result() for result in results) if threads else map(work, batch)
+    finally:
+        waiting.clear()
+        for thread in threads:
+            thread.join()

@@ -26,7 +26,15 @@ from fsspec.utils import stringify_path
 
 from ragfs_fsspec import _bulk, _trees
 from ragfs_fsspec._bulk import Name, Names
-from ragfs_fsspec._files import BLOCK_BYTES, MAX_READ_BYTES, CompressingWriter, Reader, TextWriter, Writer
+from ragfs_fsspec._files import (
+    BLOCK_BYTES,
+    MAX_READ_BYTES,
+    CompressingWriter,
+    Reader,
+    TextWriter,
+    Writer,
+    WriteTransaction,
+)
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -70,6 +78,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     protocol = "ragfs"
     root_marker = "/"
+    transaction_type = WriteTransaction
 
     def __init__(
         self,
@@ -210,10 +219,13 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         """Opens a file. Writing creates the missing directories, and changes the file only when it is closed.
 
         If an exception ends the `with` block of a writer, its data is discarded and the file keeps its old content.
+        GeneratorExit and sys.exit(0) are no failures, so they store the data.
         """
         kind = mode.replace("b" if "b" in mode else "t", "", 1)
         name = self._strip_protocol(path)
         compress = compr[get_compression(name, compression)] if compression else None
+        if kind == "a" and compress is compr["zip"]:
+            raise io.UnsupportedOperation(f"{name}: a second archive would hide the first; append with zipfile instead")
         autocommit = options.get("autocommit", not self._intrans)
         file = self._open(name, kind + "b", block_size, autocommit)
         text_options = {key: options[key] for key in ("encoding", "errors", "newline") if key in options}
@@ -223,7 +235,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         if not autocommit:
             self.transaction.files.append(file)
         try:
-            writer = CompressingWriter(compress(file, mode=kind), file) if compress else file
+            writer = CompressingWriter(compress, file, kind) if compress else file
             return writer if "b" in mode else TextWriter(writer, **text_options)
         except BaseException:
             file.discard()  # an unknown encoding, for example, must not empty the file
@@ -238,9 +250,6 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             return Reader(self, self._tree, path, block_size if is_size else BLOCK_BYTES)  # type: ignore[arg-type]
         if mode not in ("wb", "ab", "xb"):
             raise io.UnsupportedOperation(f"{path}: the mode must be r, w, a or x, optionally with b or t")
-        # The write checks this again, atomically.
-        if mode == "xb" and self.exists(path):
-            raise os_error(errno.EEXIST, path)
         return Writer(self, self._tree, path, mode, autocommit)
 
     def cat_file(self, path: Name, start: int | None = None, end: int | None = None, **_: object) -> bytes:
@@ -393,13 +402,18 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         is_one_name = not _bulk.is_list(path1) and not _bulk.is_list(path2) and not _bulk.is_pattern(self, sources[0])
         if is_one_name and maxdepth is None:
             source, target = self._strip_protocol(sources[0]), self._strip_protocol(targets[0])
-            if source != target and _bulk.is_directory_target(self, targets[0]):
-                target = posixpath.join(target, posixpath.basename(source))
             # As in a copy, "directory/" stands for the contents of the directory.
-            if not sources[0].endswith("/") or source == target:
+            is_contents = sources[0].endswith("/") and self.isdir(source)
+            if not is_contents and source != target and _bulk.is_directory_target(self, targets[0]):
+                target = posixpath.join(target, posixpath.basename(source))
+            if not is_contents or not self.exists(target):
+                _refuse_move_into_itself(source, target)
                 self._move(source, target)
                 return
-        self._move_each(_bulk.pairs(self, path1, self, path2, recursive, maxdepth))
+        moves = _bulk.pairs(self, path1, self, path2, recursive or is_one_name, maxdepth)
+        if sources and not moves:
+            raise OSError(errno.EISDIR, "only directories match; pass recursive=True and no maxdepth", sources[0])
+        self._move_each(moves)
 
     def _move(self, source: str, target: str) -> None:
         if not self._tree.rename(source, target):
@@ -412,6 +426,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     def _move_each(self, moves: list[tuple[str, str]]) -> None:
         moves = [(source, target) for source, target in moves if source != target]
+        for move in moves:
+            _refuse_move_into_itself(*move)
         if not _bulk.are_independent(moves, same_file_system=True):
             raise ValueError("the move would overwrite one of its own files; move the files in separate calls")
         # A directory whose entries move one by one is merged with its target, and removed when it is empty.
@@ -457,11 +473,13 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             status = os.fstat(source.fileno())
             callback.set_size(status.st_size)
             # The size of a pipe or of a file in /proc says nothing about its content.
-            if stat.S_ISREG(status.st_mode) and status.st_size > MAX_READ_BYTES and not self._intrans:
-                self._tree.write_from(self._strip_protocol(rpath), source.fileno(), _must_be_new(mode))
-            else:
+            if not stat.S_ISREG(status.st_mode) or self._intrans:
                 with self.open(rpath, "xb" if _must_be_new(mode) else "wb") as target:
                     shutil.copyfileobj(source, target)
+            elif status.st_size > MAX_READ_BYTES:
+                self._tree.write_from(self._strip_protocol(rpath), source.fileno(), _must_be_new(mode))
+            else:
+                self.pipe_file(rpath, source.read(), mode)  # spares the lookup of open()
             callback.relative_update(status.st_size)
 
     def get(
@@ -503,6 +521,11 @@ def _ancestors(path: str) -> Iterator[str]:
         yield path
 
 
+def _refuse_move_into_itself(source: str, target: str) -> None:
+    if source in _ancestors(target):
+        raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
+
+
 def _transfer(
     source_fs: AbstractFileSystem,
     source: Names,
@@ -519,5 +542,7 @@ def _transfer(
 
     copies = _bulk.pairs(source_fs, source, target_fs, target, recursive, maxdepth)
     callback.set_size(len(copies))
-    for _ in _bulk.concurrently(copy_pair, copies, _bulk.are_independent(copies, source_fs is target_fs)):
-        callback.relative_update(1)
+    may_overlap = _bulk.are_independent(copies, source_fs is target_fs)
+    for stage in _bulk.parents_first(copies) if may_overlap else [copies]:
+        for _ in _bulk.concurrently(copy_pair, stage, may_overlap):
+            callback.relative_update(1)

@@ -9,13 +9,15 @@ import atexit
 import errno
 import io
 import os
+import shutil
 import sys
 import tempfile
 import weakref
 from collections.abc import Callable
-from types import TracebackType
+from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+from fsspec.transaction import Transaction
 from ragfs_python import _Tree
 
 if TYPE_CHECKING:
@@ -26,6 +28,13 @@ if TYPE_CHECKING:
 BLOCK_BYTES = 256 << 10  # the cache's block size. The cache itself reads ahead for a sequential reader.
 MAX_READ_BYTES = 8 << 20  # of one readinto(), which copies its data once more
 MAX_UNSTREAMED_BYTES = 16 << 20  # as in the command
+
+
+def _seek_target(offset: int, whence: int, position: int, size: int) -> int:
+    origins = {os.SEEK_SET: 0, os.SEEK_CUR: position, os.SEEK_END: size}
+    if whence not in origins or origins[whence] + offset < 0:
+        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+    return origins[whence] + offset
 
 
 class _Ranges(io.RawIOBase):
@@ -42,10 +51,7 @@ class _Ranges(io.RawIOBase):
         return True
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        origins = {os.SEEK_SET: 0, os.SEEK_CUR: self._position, os.SEEK_END: self._size}
-        if whence not in origins or origins[whence] + offset < 0:
-            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL), self._path)
-        self._position = origins[whence] + offset
+        self._position = _seek_target(offset, whence, self._position, self._size)
         return self._position
 
     def readinto(self, buffer: "WriteableBuffer") -> int:
@@ -77,7 +83,7 @@ class Reader(io.BufferedReader):
         start, state = tree.read_start(path, block_bytes)
         self.fs, self.path, self.size, self.blocksize = fs, path, state[0], block_bytes
         if len(start) >= self.size:
-            super().__init__(io.BytesIO(start))
+            super().__init__(_InMemory(start))
         else:
             super().__init__(_Ranges(tree, path, start, state), block_bytes)
 
@@ -104,7 +110,13 @@ def _reopen(fs: "RagfsFileSystem", path: str, block_bytes: int, position: int) -
 
 
 class _InMemory(io.BytesIO):
-    """The data of a Writer, until it outgrows the memory."""
+    """The data of a small Reader, or of a Writer until it outgrows the memory."""
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        """Unlike BytesIO, refuses a position before the start."""
+        position, size = self.tell(), super().seek(0, os.SEEK_END)
+        super().seek(position)
+        return super().seek(_seek_target(offset, whence, position, size))
 
     def __del__(self) -> None:
         """Does not close, because the garbage collector may finalize this object before its Writer has stored it."""
@@ -127,6 +139,25 @@ class _OnDisk(io.FileIO):
         return len(whole)
 
 
+def _keeps_writes(error: BaseException | None, pid: int) -> bool:
+    """Whether a block that process `pid` entered has succeeded. A forked child that exits leaves it to the parent."""
+    is_orderly = isinstance(error, GeneratorExit) or (isinstance(error, SystemExit) and error.code in (None, 0))
+    return error is None or (is_orderly and pid == os.getpid())
+
+
+class WriteTransaction(Transaction):  # type: ignore[misc]
+    """Judges the end of its block as a file does."""
+
+    def start(self) -> None:
+        self._pid = os.getpid()
+        super().start()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        super().__exit__(None if _keeps_writes(error, self._pid) else kind, error, traceback)
+
+
 class _Storing(io.IOBase):
     """A file for writing, or a wrapper of one. Decides whether its end stores the data."""
 
@@ -139,7 +170,7 @@ class _Storing(io.IOBase):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if kind is not None:
+        if not _keeps_writes(error, self._pid):
             self.discard()
         self.close()
 
@@ -157,16 +188,36 @@ class Writer(_Storing, io.BufferedIOBase):
     """Stores its data at close(), or at commit() in a transaction. In mode "ab", flush() also stores it."""
 
     def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, mode: str, autocommit: bool) -> None:
+        try:
+            info = tree.info(path)
+        except FileNotFoundError:
+            info = None
+        # The write checks this again, atomically.
+        if info and (mode == "xb" or info["type"] == "directory"):
+            number = errno.EEXIST if mode == "xb" else errno.EISDIR
+            raise OSError(number, os.strerror(number), path)
+        # pandas extends an archive through mode "ab", but zipfile must read and overwrite the archive's index.
+        if mode == "ab" and path.lower().endswith(".zip"):
+            mode = "r+b"
         self.fs, self.path, self.name, self.mode, self.autocommit = fs, path, path, mode, autocommit
         self._tree = tree
-        self._offset = fs.size(path) if mode == "ab" and fs.exists(path) else 0  # of the spool in the file
+        self._offset: int = info["size"] if info and mode == "ab" else 0  # of the spool in the file
         # If the mount needs the whole file in memory anyway, a temporary file would only put plaintext on a disk.
         self._may_stream = mode != "ab" and tree.streams_writes(path)
         self._spool: _InMemory | _OnDisk = _InMemory()
         self._is_on_disk = False
         self._is_discarded = self._has_failed = False
+        if info and mode == "r+b":
+            with Reader(fs, tree, path, BLOCK_BYTES) as old:
+                shutil.copyfileobj(old, self, MAX_READ_BYTES)
         self._pid = os.getpid()
         _writers.add(self)
+
+    def readable(self) -> bool:
+        return self.mode == "r+b"
+
+    def read(self, size: int | None = -1) -> bytes:
+        return self._spool.read(size) if self.readable() else super().read(size)
 
     def writable(self) -> bool:
         return True
@@ -180,9 +231,24 @@ class Writer(_Storing, io.BufferedIOBase):
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         if self.mode != "ab":
             return self._spool.seek(offset, whence)
-        if offset != (self.tell() if whence == os.SEEK_SET else 0):
-            raise io.UnsupportedOperation(f"{self.path} is open for appending, so its position cannot change")
-        return self.tell()
+        return self._stay_at_end(offset if whence == os.SEEK_SET else self.tell() + offset)
+
+    def truncate(self, size: int | None = None) -> int:
+        position = self.tell()
+        size = position if size is None else _seek_target(size, os.SEEK_SET, 0, 0)
+        if self.mode == "ab":
+            return self._stay_at_end(size)
+        if size > self.seek(0, os.SEEK_END):  # BytesIO.truncate() only shrinks
+            self.seek(size - 1)
+            self.write(b"\0")
+        self.seek(position)
+        return self._spool.truncate(size)
+
+    def _stay_at_end(self, position: int) -> int:
+        if position != self.tell():
+            self._has_failed = True  # what a program appends after this error would damage the file
+            raise io.UnsupportedOperation(f"{self.path} is open for appending, so it can change only at its end")
+        return position
 
     def write(self, data: "ReadableBuffer") -> int:
         if self.closed:
@@ -230,7 +296,7 @@ class Writer(_Storing, io.BufferedIOBase):
         if self._is_discarded:
             return
         if self._has_failed:
-            raise OSError(errno.EIO, "not stored, because an earlier write to this file failed", self.path)
+            raise OSError(errno.EIO, "not stored, because an earlier call on this file failed", self.path)
         self._has_failed = True  # until the call returns, because repeating an append could double its data
         self._spool.seek(0)
         if self.mode == "ab":
@@ -250,8 +316,13 @@ class Writer(_Storing, io.BufferedIOBase):
 class CompressingWriter(_Storing, io.BufferedIOBase):
     """Most compressors do not close their file, which would leave the storing and its errors to the finalizer."""
 
-    def __init__(self, compressor: BinaryIO, file: Writer) -> None:
-        self._compressor, self._file, self.name, self.mode = compressor, file, file.name, file.mode
+    def __init__(self, compress: Callable[..., BinaryIO], file: Writer, kind: str) -> None:
+        self._file, self.name, self.mode = file, file.name, file.mode
+        self._position = file.tell()  # not 0 in an append, so that a text gets no second byte order mark
+        # An append outlives its compressors, and some of them flush or close their file.
+        sink = SimpleNamespace(write=file.write, flush=lambda: None, close=lambda: None) if kind == "a" else file
+        self._start_stream: Callable[[], BinaryIO] = lambda: compress(sink, mode=kind)
+        self._compressor: BinaryIO | None = self._start_stream()
         # Only this object's finalizer may close the file, which is incomplete until the compressor has been closed.
         self._pid, file._pid = os.getpid(), 0
 
@@ -262,12 +333,33 @@ class CompressingWriter(_Storing, io.BufferedIOBase):
     def writable(self) -> bool:
         return True
 
+    def seekable(self) -> bool:
+        """Only tell() works. TextIOWrapper asks this before it calls tell() and writes a byte order mark."""
+        return True
+
+    def tell(self) -> int:
+        return self._position
+
     def write(self, data: "ReadableBuffer") -> int:
-        return self._compressor.write(data)
+        if self.closed:
+            raise ValueError("write to closed file")
+        if self._compressor is None:
+            self._compressor = self._start_stream()
+        self._compressor.write(data)
+        size = memoryview(data).nbytes
+        self._position += size
+        return size
 
     def flush(self) -> None:
+        # Each append is a complete stream, so that the file is always readable, also with several writers.
         if self.mode == "ab" and not self.closed:
-            self._compressor.flush()
+            self._end_stream()
+            self._file.flush()
+
+    def _end_stream(self) -> None:
+        if self._compressor is not None:
+            self._compressor.close()
+            self._compressor = None
 
     def discard(self) -> None:
         self._file.discard()
@@ -275,7 +367,7 @@ class CompressingWriter(_Storing, io.BufferedIOBase):
     def close(self) -> None:
         if not self.closed:
             with self._file:
-                self._compressor.close()
+                self._end_stream()
 
 
 class TextWriter(_Storing, io.TextIOWrapper):

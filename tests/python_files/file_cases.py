@@ -4,10 +4,12 @@ import errno
 import gc
 import gzip
 import io
+import os
 import pickle
 import random
 import subprocess
 import sys
+import tarfile
 import zipfile
 
 import pytest
@@ -70,6 +72,9 @@ def test_errors_are_pythons_own(fs):
         (FileExistsError, "/d/f", lambda path: fs.makedirs(path, exist_ok=True)),
         (IsADirectoryError, "/d", fs.open),
         (IsADirectoryError, "/d", lambda path: fs.pipe(path, b"")),
+        (IsADirectoryError, "/d", lambda path: fs.open(path, "wb")),
+        (IsADirectoryError, "/d", lambda path: fs.open(path, "a")),
+        (FileExistsError, "/d/f", lambda path: fs.open(path, "x")),
         (NotADirectoryError, "/d/f", fs.rmdir),
         (NotADirectoryError, "/d/f/g", lambda path: fs.pipe(path, b"")),
         (OSError, "/d", fs.rm),
@@ -102,6 +107,23 @@ def test_an_exception_in_the_block_keeps_the_old_content(fs, mode, compression):
         fs.open("/a", "w", encoding="no such encoding")
     gc.collect()
     assert fs.cat("/a") == b"old"
+
+
+@pytest.mark.parametrize("compression", [None, "gzip"])
+@pytest.mark.parametrize(
+    ("end", "content"),
+    [(GeneratorExit(), "new"), (SystemExit(), "new"), (SystemExit(0), "new"), (SystemExit(1), "old")],
+)
+def test_an_orderly_end_of_the_block_stores(fs, end, content, compression):
+    for path in ("/a", "/b"):
+        fs.write_text(path, "old", compression=compression)
+    with pytest.raises(type(end)), fs.open("/a", "w", compression=compression) as file:
+        file.write("new")
+        raise end
+    with pytest.raises(type(end)), fs.transaction:
+        fs.write_text("/b", "new", compression=compression)
+        raise end
+    assert [fs.read_text(path, compression=compression) for path in ("/a", "/b")] == [content] * 2
 
 
 @pytest.mark.parametrize("end", ["raise RuntimeError", "import os; os.kill(os.getpid(), 9)"])
@@ -151,6 +173,62 @@ def test_compression_and_archives(fs):
         archive.writestr("inner", "text")
     with fs.open("/a.zip") as file:
         assert zipfile.ZipFile(file).read("inner") == b"text"
+
+
+@pytest.mark.parametrize("compression", ["gzip", "bz2", "xz"])
+def test_compressed_text_has_one_byte_order_mark_and_is_whole_after_each_flush(fs, compression):
+    options = {"compression": compression, "encoding": "utf-16"}
+    fs.write_text("/a", "hé", **options)
+    expected = "hé"
+    with fs.open("/a", "a", **options) as first, fs.open("/a", "a", **options) as second:
+        for file, text in ((first, "1"), (second, "2"), (first, "3")):
+            file.write(text)
+            file.flush()
+            expected += text
+            assert fs.read_text("/a", **options) == expected
+        second.write("4")
+    assert fs.read_text("/a", **options) == "hé1234"
+
+
+@pytest.mark.parametrize("compression", ["gzip", "bz2", "xz"])
+def test_a_compressed_tar_file(fs, compression):
+    with fs.open("/a", "wb", compression=compression) as file, tarfile.open(fileobj=file, mode="w") as archive:
+        archive.addfile(tarfile.TarInfo("inner"))
+    assert tarfile.open(fileobj=fs.open("/a")).getnames() == ["inner"]
+
+
+def test_an_append_that_cannot_work_keeps_the_archive(fs):
+    fs.write_text("/a", "old", compression="zip")
+    before = fs.cat("/a")
+    with pytest.raises(io.UnsupportedOperation):
+        fs.open("/a", "ab", compression="zip")
+    file = fs.open("/a", "ab")
+    with pytest.raises(OSError), zipfile.ZipFile(file, "a") as archive:
+        archive.writestr("new", "text")
+    with pytest.raises(OSError, match="not stored"):
+        file.close()
+    assert fs.cat("/a") == before
+
+
+@pytest.mark.parametrize("size", [0, 2, 9, 17 * MIB])
+def test_truncate(fs, size):
+    with fs.open("/a", "wb") as file:
+        file.write(b"12345")
+        assert file.truncate(size) == size and file.tell() == 5
+    assert fs.cat("/a") == b"12345"[:size].ljust(size, b"\0")
+
+
+@pytest.mark.parametrize("size", [3, MIB])
+def test_a_position_before_the_start_is_refused(fs, size):
+    fs.pipe("/a", bytes(size))
+    with fs.open("/a") as reader, fs.open("/b", "wb") as writer:
+        writer.write(bytes(size))
+        for file in (reader, writer):
+            file.seek(1)
+            for position in ((-1, os.SEEK_SET), (-2, os.SEEK_CUR), (-size - 1, os.SEEK_END)):
+                with pytest.raises(OSError) as raised:
+                    file.seek(*position)
+                assert (raised.value.errno, file.tell()) == (errno.EINVAL, 1)
 
 
 @pytest.mark.parametrize("size", [0, 10, 3 * MIB])
@@ -261,6 +339,13 @@ def test_removal_by_pattern_and_depth(fs):
     assert fs.find("/", withdirs=True) == ["/", "/kept"]
 
 
+def test_a_copied_directory_outlives_its_files(fs):
+    fs.pipe({f"/d/{number}/sub/f": b"" for number in range(8)})
+    fs.copy("/d", "/e", recursive=True)
+    fs.rm(fs.find("/e"))
+    assert fs.glob("/e/*/sub") == [f"/e/{number}/sub" for number in range(8)]
+
+
 def test_moves(fs):
     fs.pipe({"/d/a": b"a", "/d/sub/b": b"b", "/e/a": b"other", "/into/old": b""})
     with pytest.raises(ValueError, match="overwrite"):
@@ -274,6 +359,21 @@ def test_moves(fs):
     fs.mv("/flat/", "/e", recursive=True)
     assert fs.cat("/", recursive=True) == {"/e/a": b"a", "/e/sub/b": b"b", "/into/old": b""}
     assert not fs.exists("/flat")
+
+
+def test_a_move_of_a_directory_happens_or_is_refused_first(fs):
+    fs.pipe({"/v/a": b"1", "/v/s/b": b"2", "/d/old": b""})
+    fs.mv("/v/", "/v2")
+    assert fs.find("/") == ["/d/old", "/v2/a", "/v2/s/b"]
+    fs.mv("/v2/", "/d")
+    before = fs.find("/", withdirs=True)
+    assert before == ["/", "/d", "/d/a", "/d/old", "/d/s", "/d/s/b"]
+    for source, target in (("/d/", "/d/new"), ("/d", "/d/x/y"), ("/d/", "/d/s"), ("/d/*", "/d/s/"), ("/", "/new")):
+        with pytest.raises(OSError, match="into itself"):
+            fs.mv(source, target, recursive=True)
+    with pytest.raises(IsADirectoryError):
+        fs.mv("/d/s*", "/new/")
+    assert fs.find("/", withdirs=True) == before
 
 
 def test_changes_of_another_process_are_seen_at_once(fs, root):
@@ -294,11 +394,14 @@ import os, sys
 assert fs.cat("/a") == b"parent"
 log = fs.open("/log", "a")
 log.write("once")
-if os.fork() == 0:
-    fs.pipe("/a", fs.cat("/a") + b" and child")
-    sys.exit()
+with fs.open("/block", "a") as block:
+    block.write("once")
+    if os.fork() == 0:
+        fs.pipe("/a", fs.cat("/a") + b" and child")
+        sys.exit()
 assert os.wait()[1] == 0 and fs.cat("/a") == b"parent and child"
 log.close()
+assert fs.cat("/block") == b"once"
 """
     in_process(root, code)
     assert fs.cat(["/a", "/log"]) == {"/a": b"parent and child", "/log": b"once"}

@@ -6,6 +6,8 @@ import multiprocessing
 import os
 import pickle
 import resource
+import threading
+import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -34,6 +36,16 @@ def test_pandas(root):
     assert Path(root, "data.csv").read_text() == "name,size\na,1\n记忆,2\n"
 
 
+@pytest.mark.filterwarnings("ignore:zip and tar do not support mode")
+def test_pandas_extends_an_archive(root):
+    for name in ("a.csv", "b.csv"):
+        compression = {"method": "zip", "archive_name": name}
+        frame = pandas.DataFrame({name: [1]})
+        frame.to_csv("ragfs:///a.zip", mode="a", index=False, compression=compression, storage_options={"root": root})
+    with zipfile.ZipFile(Path(root, "a.zip")) as archive:
+        assert [archive.read(name) for name in archive.namelist()] == [b"a.csv\n1\n", b"b.csv\n1\n"]
+
+
 def test_the_example_of_the_manual(capsys):
     section = (ROOT / "docs/reference/python.md").read_text().partition("\n## fsspec\n")[2]
     exec(section.partition("```python\n")[2].partition("```")[0], {})
@@ -52,6 +64,10 @@ def test_universal_pathlib(root):
     )
     moved.touch()
     assert moved.read_bytes() == b"text"
+    moved = moved.rename("g").replace(Path("notes/h"))
+    assert moved == notes / "h" and moved.read_text() == Path(root, "notes/h").read_text() == "text"
+    with pytest.raises(IsADirectoryError):
+        moved.replace(notes / "2027")
     moved.unlink()
     assert not moved.exists() and notes.is_dir()
 
@@ -158,6 +174,39 @@ def test_worker_processes(fs, method):
 
 def test_a_handler_at_exit_can_write_several_files(fs, root):
     in_process(root, "import atexit; atexit.register(fs.pipe, {'/a': b'1', '/b': b'2'})")
+    assert fs.cat("/*") == {"/a": b"1", "/b": b"2"}
+
+
+OUTLIVE_MAIN = """
+import threading
+started = threading.Event()
+class Late(fsspec.Callback):
+    def relative_update(self, inc=1):
+        started.set()
+        threading.main_thread().join()
+def work():
+    fs.get("/d", {target!r}, recursive=True, callback=Late())
+    fs.rm("/d/*")
+threading.Thread(target=work).start()
+started.wait()
+"""
+
+
+def test_the_main_thread_may_end_during_a_call(fs, root, tmp_path):
+    Path(root, "d").mkdir()
+    for number in range(5):
+        Path(root, f"d/{number}").touch()
+    small_batches = "import ragfs_fsspec; ragfs_fsspec._bulk.BATCH_SIZE = 2"
+    in_process(root, small_batches + OUTLIVE_MAIN.format(target=str(tmp_path / "out")))
+    assert len(os.listdir(tmp_path / "out")) == 5 and os.listdir(Path(root, "d")) == []
+
+
+def test_calls_work_when_no_thread_can_start(fs, monkeypatch):
+    def refuse(_thread):
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    monkeypatch.setattr(threading.Thread, "start", refuse)
+    fs.pipe({"/a": b"1", "/b": b"2"})
     assert fs.cat("/*") == {"/a": b"1", "/b": b"2"}
 
 

@@ -58,11 +58,14 @@ def test_a_failure_of_the_storage_is_never_taken_for_a_missing_file(fs, behind):
     fs.pipe("/d/a", b"old")
     with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
         denied, hanging = behind(proxy), behind(proxy, timeout=0.2)
+        file = denied.open("/d/other", "w")
         with proxy.failing("deny"):
             for call in (denied.exists, denied.isfile, denied.isdir, denied.cat, denied.find, denied.glob):
                 with pytest.raises(PermissionError):
                     call("/d/a")
-            with pytest.raises(PermissionError), denied.open("/d/a", "w") as file:
+            with pytest.raises(PermissionError):
+                denied.open("/d/a", "w")
+            with pytest.raises(PermissionError), file:
                 file.write("new")
         with proxy.failing("hang"), pytest.raises(TimeoutError):
             hanging.exists("/d/a")
