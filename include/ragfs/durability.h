@@ -1,4 +1,4 @@
-// Durability: what an acknowledged mutation is guaranteed to survive. See docs/operations/durability.md.
+// Durability: what an acknowledged mutation is guaranteed to survive. See docs/guides/local-storage.md.
 // Thread safety: a value type and pure functions.
 #pragma once
 
