@@ -88,11 +88,6 @@ class IndexCounter {
   size_t index_ = 0;
 };
 
-py::object checked_object(PyObject* created) {
-  if (created == nullptr) throw py::error_already_set();
-  return py::reinterpret_steal<py::object>(created);
-}
-
 enum class WithText : bool { no, yes };
 
 // The text is joined from slices of `content`, which is much faster than decoding its UTF-8 again.

@@ -33,11 +33,6 @@ constexpr int64_t kTreeCloseTimeoutMs = 5'000;
 // The size, modification time and version of a file: FileMeta in a form that Python can hold.
 using FileState = std::tuple<uint64_t, int64_t, py::bytes>;
 
-py::object checked_object(PyObject* object) {
-  if (object == nullptr) throw py::error_already_set();
-  return py::reinterpret_steal<py::object>(object);
-}
-
 // Like the module os, this keeps the bytes of a name that are not UTF-8 as surrogates, so that the name can be reused.
 py::object name_object(std::string_view name) {
   return checked_object(PyUnicode_DecodeUTF8(name.data(), static_cast<Py_ssize_t>(name.size()), "surrogateescape"));

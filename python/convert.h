@@ -139,4 +139,10 @@ struct LeaseArgument {
 };
 LeaseArgument owned_lease_of(py::handle object);
 
+// Takes over the result of a function of Python's C API, and raises that function's error if it is nullptr.
+inline py::object checked_object(PyObject* created) {
+  if (created == nullptr) throw py::error_already_set();
+  return py::reinterpret_steal<py::object>(created);
+}
+
 }  // namespace ragfs::python

@@ -410,7 +410,7 @@ const Section& pathlock_fields() {
               .help("Where locks are kept. memory: in this process only; the backend orders the writes of "
                     "different processes. filesystem: in lock files in the mounts. cache: in the server of "
                     "cache.redis. All processes must use the same provider. The program ragfs defaults to "
-                    "filesystem if a mount is on a network volume. Without this key, changes in OpenViking's storage "
+                    "filesystem if a mount is on a network volume. With memory, changes in OpenViking's storage "
                     "also take OpenViking's lock files.")
               .one_of({"memory", "filesystem", "cache"}),
           field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)

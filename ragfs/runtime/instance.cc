@@ -57,7 +57,10 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
-  if (auto foreign_locks = openviking_locks(self)) self.build_top(std::move(foreign_locks));
+  if (takes_openviking_locks(config)) {
+    self.openviking_locks_ = std::make_shared<OpenVikingLocks>(self);
+    self.build_top();
+  }
   // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
   if (config.is_ov_conf && provider_descriptor(config.cache.provider).serves_upstream) {
     RAGFS_RETURN_IF_ERROR(self.open_upstream_cache(config.cache));
@@ -103,13 +106,20 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
     locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { return refresh_of(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
-  build_top(/*foreign_locks=*/nullptr);
+  build_top();
 }
 
-void Instance::build_top(std::shared_ptr<ForeignLocks> foreign_locks) {
-  auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms(),
-                                                     std::move(foreign_locks));
+void Instance::build_top() {
+  auto locked =
+      std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms(), openviking_locks_);
   top_ = std::make_shared<AgfsView>(std::move(locked), mounts_.table());
+}
+
+std::vector<std::shared_ptr<PathLocks>> Instance::all_locks() const {
+  std::vector<std::shared_ptr<PathLocks>> all;
+  if (openviking_locks_ != nullptr) all = openviking_locks_->opened();
+  all.push_back(locks_);
+  return all;
 }
 
 Result<void> Instance::open_upstream_cache(const CacheConfig& provider) {

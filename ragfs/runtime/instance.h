@@ -29,7 +29,7 @@ class RedisClient;
 
 namespace ragfs {
 
-class ForeignLocks;
+class OpenVikingLocks;
 class KeyRing;
 class PathLocks;
 class UpstreamCache;
@@ -43,7 +43,7 @@ class Instance {
  public:
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
-  // Unless `config` chooses its path locks, mutations of OpenViking's storage through fs() take OpenViking's locks too.
+  // Mutations of OpenViking's storage through fs() take OpenViking's locks too; see takes_openviking_locks().
   static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
   // Releases all lock sets and calls close().
   ~Instance();
@@ -61,6 +61,8 @@ class Instance {
   const KeyRing* keys() const { return keys_.get(); }
   // Does nothing in the background until it is started. close() stops it.
   HealthMonitor& health() const { return health_; }
+  // Returns locks(), and OpenViking's locks of each storage that a mutation has found.
+  std::vector<std::shared_ptr<PathLocks>> all_locks() const;
   // The Redis client that holds the path locks; nullptr if they are kept elsewhere.
   std::shared_ptr<redis::RedisClient> lock_server() const {
     return config_.pathlock.provider == "cache" ? redis_ : nullptr;
@@ -142,7 +144,7 @@ class Instance {
  private:
   Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
            std::shared_ptr<Log> log);
-  void build_top(std::shared_ptr<ForeignLocks> foreign_locks);
+  void build_top();
   Result<OpenedMount> open_mount(MountConfig mount) const;
   Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   // The steps after open_mount(). Errors and warnings start with `subject`.
@@ -163,6 +165,7 @@ class Instance {
   std::shared_ptr<UpstreamCache> upstream_cache_;  // constant after the first mount
   MountManager mounts_;
   std::shared_ptr<PathLocks> locks_;
+  std::shared_ptr<OpenVikingLocks> openviking_locks_;  // may be nullptr; constant after open()
   std::shared_ptr<FileSystem> top_;
   mutable Mutex mutex_;
   std::vector<std::string> warnings_ RAGFS_GUARDED_BY(mutex_);

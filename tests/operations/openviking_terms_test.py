@@ -50,7 +50,7 @@ def test_every_path_argument_may_be_a_uri(ov_conf, tmp_path):
     assert run("ls", f"{top}/e/").split() == ["b.md", "imported.md"] and run("ls", "viking://") == "resources/\n"
     assert run("cat", f"{top}/e/b.md", "/local/default/resources/a.md") == f"{NOTE}ours"
     assert run("grep", "-l", NOTE, top, "--exclude", f"{top}/e") == "/local/acme/resources/d/a.md\n"
-    assert run("glob", "**/b.md", top) == "/local/acme/resources/e/b.md\n"
+    assert run("glob", "**/b.md", top) == run("glob", f"{top}/**/b.md") == "/local/acme/resources/e/b.md\n"
     for command in ("tree", "stat", "locks"):
         assert "/local/acme/resources/e" in run(command, f"{top}/e")
 

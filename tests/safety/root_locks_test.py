@@ -1,11 +1,12 @@
 """With --root or a YAML file, every interface respects the locks of OpenViking's module, at, below and above its storage."""
 
+import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.command import ragfs, try_ragfs
+from harness.command import ragfs, ragfs_json, try_ragfs
 from harness.config import agfs_config, local_mount, s3_mount, write_config
 from harness.fuse_mount import Mount
 from harness.roots import make_tree
@@ -81,7 +82,7 @@ def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
 
 def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
     peer = store.start()
-    for path in ("d/f", "file"):
+    for path in ("d/f", "d/sub/f", "file"):
         peer.write(f"/local/a/{path}", b"old")
     plugin, parameters = store.mount
     if plugin == "localfs":
@@ -95,6 +96,15 @@ def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
         ragfs("-c", config, "--timeout", "3", "write", f"/data/ov/a/{path}", "new", code=LOCK_CONFLICT)
         assert peer.read(f"/local/a/{path}") == b"old"
     ragfs("-c", config, "write", "/data/file", "new")
+    listed = {lock["path"]: lock["kind"] for lock in ragfs_json("-c", config, "locks")["locks"]}
+    assert listed == {"/data/ov/a/d": "tree", "/data/ov/a/file": "exact"}
+    assert [lock["path"] for lock in ragfs_json("--root", f"{outer}/viking/a/d/sub", "locks")["locks"]] == ["/"]
+    # The output of `config show` names the provider `memory`.
+    (tmp_path / "shown.yaml").write_text(ragfs("-c", config, "config", "show").stdout)
+    with Server.of("-c", tmp_path / "shown.yaml") as server:
+        assert server.request("PUT", "/api/v1/files?path=/data/ov/a/d/f", b"new")[0] == 409
+        waits = json.loads(server.succeed("GET", "/api/v1/status"))["locks"]
+        assert waits["refused"] >= 1 and waits["wait_ns"] > 5 * 10**9
     for lease in leases:
         peer.release(lease)
     ragfs("-c", config, "write", "/data/ov/a/file", "new")

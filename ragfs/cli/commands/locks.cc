@@ -11,7 +11,6 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/admin/admin_command.h"
 #include "ragfs/cli/commands/commands.h"
-#include "ragfs/cli/options/viking_uri.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -20,6 +19,7 @@
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/storage_profile.h"
+#include "ragfs/runtime/tree/openviking_locks.h"
 
 namespace ragfs::cli {
 namespace {
@@ -111,28 +111,57 @@ Result<std::unique_ptr<LockStore>> open_lock_store(const Config& config) {
   return path_locks_config(config, storage, storage, redis).make_store();
 }
 
-Result<void> add_stored_locks(Session& session, Config config, PathView path, LockRows& rows) {
-  const Context ctx = session.context();
-  // The names of lock files depend on the locked path, so OpenViking's storage must be mounted where OpenViking has it.
-  Path prefix;
-  if (!session.options().root.empty() && find_openviking_mount(config, ctx)) {
-    prefix = Path(PathView::from_normal(kOpenVikingMountPath));
-    config.mounts.front().path = prefix.text();
-  }
-  const auto own_path = [&](const std::string& stored) {
-    return stored.empty() ? stored : std::string(PathView::from_normal(stored).relative_to(prefix).text());
-  };
-  RAGFS_ASSIGN_OR_RETURN(const Path stored_path, Path::concat(prefix, path));
+Result<std::vector<ListedLock>> stored_locks(Session& session, const Config& config, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(const std::unique_ptr<LockStore> store, open_lock_store(config));
   const StopSignals signals;  // so that the progress line is erased
   Progress progress(session.console(), "searching", /*total=*/0);
-  RAGFS_ASSIGN_OR_RETURN(auto locks, store->list(ctx, stored_path, [&] { progress.advance(1, /*bytes=*/0); }));
-  for (ListedLock& lock : locks) {
-    lock.path = own_path(lock.path);
-    lock.file = own_path(lock.file);
-    rows.add_stored(std::move(lock));
+  return store->list(session.context(), path, [&] { progress.advance(1, /*bytes=*/0); });
+}
+
+// Adds the lock files of OpenViking's storage if that contains `path`, or a mount below it. Returns whether it does.
+// The names of those files depend on the locked path, so the storage is mounted where OpenViking has it.
+Result<bool> add_openviking_locks(Session& session, const Config& config, PathView path, LockRows& rows) {
+  bool is_found = false;
+  for (const MountConfig& mount : config.mounts) {
+    RAGFS_ASSIGN_OR_RETURN(const Path root, Path::parse(mount.path));
+    const PathView top = root.view().is_within(path) ? root.view() : path;
+    const auto finder = top.is_within(root) ? OpenVikingFinder::of(mount, config.cache) : nullptr;
+    if (finder == nullptr) continue;
+    RAGFS_ASSIGN_OR_RETURN(const auto storage, finder->find(session.context(), {top, PathLockKind::subtree}));
+    if (!storage) continue;
+    is_found = true;
+    Config theirs = config;
+    theirs.pathlock.provider = "filesystem";
+    theirs.mounts = {finder->mount_of(*storage)};
+    RAGFS_ASSIGN_OR_RETURN(const Path their_top, Path::concat(storage->foreign_root, top.relative_to(storage->root)));
+    RAGFS_ASSIGN_OR_RETURN(auto locks, stored_locks(session, theirs, their_top));
+    for (ListedLock& lock : locks) {
+      for (std::string* name : {&lock.path, &lock.file}) {
+        const PathView stored = PathView::from_normal(*name);
+        if (stored.is_within(storage->foreign_root)) {
+          RAGFS_ASSIGN_OR_RETURN(const Path own,
+                                 Path::concat(storage->root, stored.relative_to(storage->foreign_root)));
+          *name = own.text();
+        } else if (name == &lock.path) {
+          *name = storage->root.text();  // a tree lock above the mount covers all of it
+        }
+      }
+      rows.add_stored(std::move(lock));
+    }
   }
-  return {};
+  return is_found;
+}
+
+// Returns whether any locks of `path` are kept outside the memory of a process.
+Result<bool> add_stored_locks(Session& session, const Config& config, PathView path, LockRows& rows) {
+  if (takes_openviking_locks(config)) {
+    RAGFS_ASSIGN_OR_RETURN(const bool is_found, add_openviking_locks(session, config, path, rows));
+    if (is_found) return true;
+  }
+  if (config.pathlock.provider == "memory") return false;
+  RAGFS_ASSIGN_OR_RETURN(auto locks, stored_locks(session, config, path));
+  for (ListedLock& lock : locks) rows.add_stored(std::move(lock));
+  return true;
 }
 
 // Returns which locks the command cannot see, or "".
@@ -147,8 +176,8 @@ std::string describe_unseen_locks(Session& session, const Config& config, size_t
   if (config.pathlock.provider != "memory") return "";
   return fmt::format(
       "path locks are only in the memory of each process; asked {} of this user on this host, which "
-      "cannot show the brief locks of single writes",
-      asked);
+      "cannot show the brief locks of single writes{}",
+      asked, config.is_ov_conf ? "" : "; OpenViking's lock files are listed only for a path in its storage");
 }
 
 Json lock_json(const LockRow& row) {
@@ -204,9 +233,9 @@ ExitCode run_locks(Session& session, const std::string& raw_path) {
     if (!added && is_stored) console.warn("locks", target.labelled(added.error()).message);
     if (!added && !is_stored) code = first_failure(code, console.report("locks", target.labelled(added.error()), ""));
   }
-  if (const Result<void> added = is_stored ? add_stored_locks(session, *config, *path, rows) : Result<void>(); !added) {
-    return console.report("locks", added.error());
-  }
+  const Result<bool> has_stored = add_stored_locks(session, *config, *path, rows);
+  if (!has_stored) return console.report("locks", has_stored.error());
+  if (*has_stored && !is_stored) config->pathlock.provider = "filesystem";
 
   const std::string note = describe_unseen_locks(session, *config, targets->size());
   if (console.json()) {

@@ -246,7 +246,9 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
     if (!describe) continue;
     const Result<std::string> text = describe({.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
     if (text && text->empty()) continue;
-    findings.push_back({"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message});
+    const std::string subject = "conditions of " + mounted.path;
+    findings.push_back(text ? Finding{subject, *text}
+                            : Finding::warning(subject, "not tested: " + text.error().message));
   }
 }
 

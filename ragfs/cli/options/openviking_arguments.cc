@@ -50,7 +50,8 @@ Result<std::vector<CLI::Option*>> arguments_with_uris(CLI::App& command) {
     const auto uri = std::ranges::find_if(option->results(), is_viking_uri);
     if (uri == option->results().end()) continue;
     const std::string name = option->get_positional() ? option->get_name() : option->get_type_name();
-    if (std::ranges::count(kTreePathNames, name) > 0) found.push_back(option);
+    const bool is_path_pattern = name == "PATTERN" && command.get_name() == "glob";
+    if (is_path_pattern || std::ranges::count(kTreePathNames, name) > 0) found.push_back(option);
     if (name == "DIR" || name == "FILE") {
       return fail(ErrorCode::invalid_argument, fmt::format("{} must be a path on this host, not {}", name, *uri));
     }

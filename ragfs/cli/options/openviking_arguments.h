@@ -1,6 +1,7 @@
 // Adapts a parsed command line to OpenViking: finds its ov.conf, and replaces viking:// URIs with paths.
 //
-// An argument is a path in the tree if its name or its type name is PATH, FROM or TO. Commands thus see only paths.
+// An argument is a path in the tree if its name or its type name is PATH, FROM or TO, and so is the pattern of
+// `glob`. Commands thus see only paths.
 // Thread safety: not synchronized.
 #pragma once
 

@@ -8,11 +8,9 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
+#include "ragfs/runtime/tree/openviking_finder.h"
 
 namespace ragfs::cli {
-
-// Where OpenViking mounts its storage.
-inline constexpr std::string_view kOpenVikingMountPath = "/local";
 
 // Also true for a malformed URI such as viking:/resources, so that it is refused instead of being used as a name.
 inline bool is_viking_uri(std::string_view text) { return text.starts_with("viking:"); }

@@ -114,10 +114,17 @@ Json s3_json(const Instance& instance) {
   return mounts;
 }
 
-Json lock_waits_json(const PathLocks& locks) {
-  const LockWaitTotals totals = locks.waits();
-  return {
-      {"waits", totals.waits}, {"wait_ns", totals.wait_ns}, {"waiting", totals.waiting}, {"refused", locks.refusals()}};
+Json lock_waits_json(const Instance& instance) {
+  LockWaitTotals totals;
+  uint64_t refused = 0;
+  for (const std::shared_ptr<PathLocks>& locks : instance.all_locks()) {
+    const LockWaitTotals waits = locks->waits();
+    totals.waits += waits.waits;
+    totals.wait_ns += waits.wait_ns;
+    totals.waiting += waits.waiting;
+    refused += locks->refusals();
+  }
+  return {{"waits", totals.waits}, {"wait_ns", totals.wait_ns}, {"waiting", totals.waiting}, {"refused", refused}};
 }
 
 Json problems_json(const HealthReport& health) {
@@ -248,7 +255,7 @@ Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHisto
             {"provider_misses", report.provider_misses}}},
           {"backend", backend_json(instance, report)},
           {"s3", s3_json(instance)},
-          {"locks", lock_waits_json(instance.locks())},
+          {"locks", lock_waits_json(instance)},
           {"components", components_json(health)},
           {"problems", problems_json(health)},
           {"tiers", tiers_json(report, details)}};

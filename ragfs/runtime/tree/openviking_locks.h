@@ -1,20 +1,51 @@
-// Finds OpenViking's storage in or around each mount, so that the mount's mutations take OpenViking's locks.
+// OpenVikingLocks: makes the mutations of an Instance take OpenViking's locks wherever a mount shows its storage.
 //
-// OpenViking keeps the guard file backend_meta.json in the root of its storage, which it mounts at /local. If several
-// directories above a path have that file, the outermost one counts, because a user may have uploaded the others.
-// In a bucket, each directory costs a request, so the search ends with the mount's top-level directories.
-// Thread safety: that of ForeignLocks.
+// Each storage that OpenVikingFinder finds gets a small Instance of its own, which has OpenViking's paths.
+// Does no I/O before the first mutation.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
+#include <map>
 #include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/config.h"
+#include "ragfs/fs/mount_table.h"
+#include "ragfs/locks/foreign_locks.h"
+#include "ragfs/runtime/tree/openviking_finder.h"
 
 namespace ragfs {
 
-class ForeignLocks;
 class Instance;
 
-// Returns nullptr if the configuration of `instance` chooses its path locks. `instance` must outlive the result's use.
-// Does no I/O before the first mutation.
-std::shared_ptr<ForeignLocks> openviking_locks(const Instance& instance);
+// False if `config` chooses locks that other processes share, or is an ov.conf, which names OpenViking's locks itself.
+bool takes_openviking_locks(const Config& config);
+
+class OpenVikingLocks final : public ForeignLocks {
+ public:
+  // `instance` must outlive every call.
+  explicit OpenVikingLocks(const Instance& instance) : instance_(instance) {}
+
+  Result<std::optional<ForeignTree>> find(const Context& ctx, const PathLockRequest& request) override;
+  // Returns the locks of the storages that have been found.
+  std::vector<std::shared_ptr<PathLocks>> opened() const;
+
+ private:
+  struct KnownMount {
+    std::weak_ptr<FileSystem> files;                     // tells it from a later mount at the same path
+    std::unique_ptr<OpenVikingFinder> finder;            // may be nullptr
+    std::map<Path, std::shared_ptr<Instance>> storages;  // by location; guarded by mutex_
+  };
+
+  std::shared_ptr<KnownMount> known(const Mount& mount);
+  Result<std::shared_ptr<Instance>> instance_of(KnownMount& mount, const OpenVikingStorage& storage);
+
+  const Instance& instance_;
+  mutable Mutex mutex_;
+  std::map<Path, std::shared_ptr<KnownMount>> mounts_ RAGFS_GUARDED_BY(mutex_);
+};
 
 }  // namespace ragfs
