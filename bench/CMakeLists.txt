@@ -12,10 +12,10 @@ foreach(source ${sources})
   get_filename_component(name ${source} NAME_WE)
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE ragfs_bench_support)
-  if(name MATCHES "^bench_disk") # these need only the store, which builds faster
+  if(name STREQUAL "bench_disk_peers") # it needs only the store, which builds faster
     target_link_libraries(${name} PRIVATE ragfs_store PkgConfig::JSON)
   else()
-    target_link_libraries(${name} PRIVATE ragfs_bench_stack RocksDB::rocksdb-shared)
+    target_link_libraries(${name} PRIVATE ragfs_bench_stack)
   endif()
 endforeach()
 
@@ -25,12 +25,8 @@ target_link_libraries(bench_redis PRIVATE ragfs_providers PkgConfig::HIREDIS)
 target_compile_definitions(bench_http PRIVATE RAGFS_PROGRAM="${PROJECT_BINARY_DIR}/ragfs")
 add_dependencies(bench_http ragfs)
 
-# bench_backends starts database and S3 servers.
-target_sources(bench_backends PRIVATE s3_bench.cc)
-target_link_libraries(bench_backends PRIVATE ragfs_test_servers)
-
 # bench_hit starts an S3 server.
-target_link_libraries(bench_hit PRIVATE ragfs_test_servers)
+target_link_libraries(bench_hit PRIVATE ragfs_test_servers RocksDB::rocksdb-shared)
 
 # bench_engines starts real engines, and a program that calls each engine's native client.
 target_link_libraries(bench_engines PRIVATE ragfs_test_servers)

@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 # Reads from S3 while one of three cache nodes is lost, or the provider is slow. Needs root.
-"""Compares a host whose cache provider is failing with a host without a cache; see bench/README.md."""
+"""Compares a host whose cache provider is failing with a host without a cache.
+
+Each provider runs on three nodes with default timeouts, and the log has its own Redis. Two simulated hosts run
+`ragfs serve` on an exclusive mount, without prefetching. The first caches 600 files from S3. Then one node is killed or
+stopped with SIGSTOP, or all replies to the second host are 200 ms late. For a minute, the second host reads ten of the
+files a second, each once. A server without a cache reads a copy of each file directly afterwards. The share from S3
+covers the second half of that minute.
+
+Meanwhile, the first host rewrites one of twelve other files each second, and the second host must return the new
+content. It checks them again after the node has returned, with an empty near cache.
+"""
 
 import argparse
 import itertools
@@ -97,7 +107,9 @@ def measure(case: str, bucket: DelayedBucket, seconds: int) -> dict:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/run degraded", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="bench/run degraded", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--quick", action="store_true", help="the same: the benchmark always makes one run")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES)
     parser.add_argument("--seconds", type=int, default=60, help="the length of each fault; the targets assume 60")

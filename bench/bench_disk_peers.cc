@@ -9,15 +9,51 @@
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
+#include <cstdlib>
+#include <filesystem>
 #include <random>
 #include <string>
+#include <string_view>
+#include <vector>
 
-#include "bench/disk_bench.h"
 #include "bench/support.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/store/tiering/second_tier.h"
 
 namespace ragfs::bench {
 namespace {
+
+constexpr size_t kKeyBytes = 57;
+
+[[noreturn]] void die(std::string_view what) {
+  fmt::print(stderr, "{}\n", what);
+  std::exit(1);
+}
+
+// A new directory below RAGFS_BENCH_DIR or the temporary directory. The destructor removes it.
+class ScratchDirectory {
+ public:
+  ScratchDirectory() {
+    const char* wanted = std::getenv("RAGFS_BENCH_DIR");
+    std::string name = (wanted == nullptr ? std::filesystem::temp_directory_path() : std::filesystem::path(wanted)) /
+                       "ragfs_bench_XXXXXX";
+    if (::mkdtemp(name.data()) == nullptr) die("cannot create directory " + name);
+    path_ = name;
+  }
+  ~ScratchDirectory() { std::filesystem::remove_all(path_); }
+  std::string sub(const std::string& name) const {
+    std::filesystem::create_directories(path_ / name);
+    return path_ / name;
+  }
+
+ private:
+  std::filesystem::path path_;
+};
+
+std::string key_of(uint64_t i) {
+  std::string key = fmt::format("{:016x}", mix64(i));
+  return std::string(kKeyBytes - key.size(), 'k') + key;
+}
 
 struct Measurements {
   std::vector<double> fill_mib_per_s, hit_p50_us, hit_p99_us, found;

@@ -1,6 +1,17 @@
 #!/usr/bin/env python3
 # What our Python module and upstream's lose in a power cut, on a full disk, after a kill and in a backup. Needs root.
-"""Usage: bench/run faults [--quick]. Both modules have default settings; bench/README.md describes the faults."""
+"""Usage: bench/run faults [--quick]. Each module runs with default settings, and the files are then read without it.
+
+- Power cut at once: 50 files are overwritten and 50 created. The file system then discards all that has not reached its
+  device. A file is lost if it lacks its new content.
+- Power cut after a journal commit: the same, but another program first syncs a file of its own. ext4 also commits every
+  5 s.
+- Full disk: 50 files are rewritten with more content than fits, as a session is for a new message. A file is lost if a
+  failed write has changed it.
+- Killed lock holder: a process with a tree lock gets SIGKILL, and another one keeps trying to write.
+- Racing overwrites: four threads overwrite 50 files that have a backup. The process exits normally, and starts again.
+  A file is lost if its copy still differs after 15 s.
+"""
 
 import contextlib
 import errno

@@ -1,6 +1,41 @@
 #!/usr/bin/env python3
 # Waits and request costs of the Python module on a bucket with two million objects, and on PostgreSQL. Needs root.
-"""Measures whether hits last at production size, in real time; see bench/README.md."""
+"""Measures whether hits last at production size. It runs in real time, as agents return to a file after minutes.
+
+The bucket has two million objects, four in each directory. tests/harness/synthetic_s3.py computes them. A request takes
+15 ms, and a full page of a listing 100 ms more. One request in a hundred takes 2 s. The Python module has OpenViking's
+settings and `exclusive: true`, which is meant for a tree of this size. It reads 2,000 scattered files once, and then
+two a second. Another process writes a file beside them once a second, which a reader checks at once. A read has waited
+if it took at least 15 ms, and its process got a reply from the storage in that time.
+
+Each row has its own storage. These rows count minutes 2 to 5:
+  steady               one reader
+  postgres             one reader, on a database that holds only the files that are read, with 15 ms per round trip
+  dollars              the requests of eight readers that share the two reads a second, at the prices of S3 Standard in
+                       us-east-1
+  real_server          openviking-server, which also gets a message every 5 s and one import
+  default_...          the same four rows without `exclusive: true`
+These count minutes 2 and 3 of one reader:
+  restart              with a cache disk, stopped and started
+  new_host             with a Redis that another host has filled
+  after_weekend        with a Redis whose entries are three days old; a process under faketime stores them after the
+                       reader has started
+  after_outside_write  just after it has noticed a PUT of another program
+The others:
+  after_import         the first minute after a third process has written 100,000 files of new resources, in five
+                       threads and without delays or lock files
+  limited_tree         the requests of a tree of 10 nodes and of its prefetches, in a reader that has just started
+
+confirmation_mib is the largest growth of a reader's anonymous memory in restart and new_host. It includes buffers and
+the files that were read.
+
+openviking-server is too slow to be judged by time. S3 therefore holds the requests for a call's directory and its
+ancestors until the call returns. The call has waited if that takes 1.5 s. server_dollars extrapolates all requests of
+four minutes to a month. It thus includes an import every four minutes, and more checks of listings than their budget
+allows in the long run.
+
+For a short trial, pass --keys 40000 --files 100 --imported 1000 --minute-s 3.
+"""
 
 import argparse
 import contextlib
@@ -250,7 +285,9 @@ def run_row(row, options) -> dict:
 
 def main() -> None:
     names = [row.__name__ for stage in STAGES for row in stage]
-    parser = argparse.ArgumentParser(prog="bench/run fleet", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="bench/run fleet", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--quick", action="store_true", help="omit the rows with the real server")
     parser.add_argument("--rows", nargs="+", choices=names, default=names)
     parser.add_argument("--keys", type=int, default=2_000_000, help="the number of objects in the bucket")

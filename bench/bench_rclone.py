@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
 # `ragfs serve` and `rclone serve http --vfs-cache-mode full` on the same delayed bucket, and the programs' commands.
-"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`, and four commands with those of rclone."""
+"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`, and four commands with those of rclone.
+
+The rows disk_... and s3_... time whole runs of import, export, `cp -r` and stat against `rclone copy` and
+`rclone lsjson --stat`, with the default settings of both programs. The tree has one file of 8 MiB, and 2,000 files of
+4 KiB on the disk or 200 in S3. rclone never syncs a disk, so the disk's rows also show RAGFS with `--durability none`.
+"""
 
 import argparse
 import contextlib
@@ -208,7 +213,9 @@ def measure_servers(bucket: DelayedBucket, work: Path, quick: bool) -> dict:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/run rclone", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="bench/run rclone", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--quick", action="store_true", help="finish within three minutes, using fewer rounds")
     parser.add_argument("--rows", nargs="+", choices=["serve", *COMMAND_ROWS], default=["serve", *COMMAND_ROWS])
     options = parser.parse_args()

@@ -1,6 +1,26 @@
 #!/usr/bin/env python3
 # Rounds of S3 requests for the writes of openviking-server with default settings, against upstream's module.
-"""Counts the rounds of S3 requests that openviking-server needs for its writes; see bench/README.md."""
+"""Counts the rounds of S3 requests that openviking-server needs for its writes.
+
+A round is one step of the longest chain of S3 requests in which each was sent after the reply to the previous one. A
+proxy delays each request by 40 ms, so that parallel requests overlap. Background requests count too, except for the
+polls of the epoch record. A busy machine can only raise the result. A commit archives two messages of a new session,
+and counts until its reply. The moved tree has 20 directories of 25 files, which the server has never read.
+
+By default, the lock files are in the bucket, and the invalidation log is on the host. The prefix of a row changes that:
+  replica_    a replica after its upgrade period, with the cache and the log in Redis
+  redis_log_  the log in Redis
+  memory_     path locks in memory
+  redis_      path locks in Redis
+
+The rows with faults have default settings and no delay. A fault is a 500 or a closed connection, and the store may or
+may not have applied the request. MinIO ignores some conditions, such as If-Match on a DELETE. Rows without the prefix
+minio_ or upstream_ have a proxy that enforces them all, as AWS does.
+  fault_stall_s  Each request of a message fails in turn. The result is the longest time until that message or the next
+                 is accepted. With --quick, a read gets only one of the faults, or none on MinIO.
+  chat           One request in 200 fails, while 16 sessions get 12 messages each, or 4 with --quick. The result is the
+                 messages that the server has refused, lost or stored twice.
+"""
 
 import argparse
 import contextlib
@@ -195,7 +215,9 @@ class Subject:
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog="bench/run s3_rounds", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="bench/run s3_rounds", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--quick", action="store_true", help="fewer samples, and no commit, import or move by upstream")
     parser.add_argument("--rows", nargs="+", choices=[*ROWS, *FAULT_ROWS], default=[*ROWS, *FAULT_ROWS])
     parser.add_argument("--files", type=int, default=500, help="in the moved tree and in the snapshot")

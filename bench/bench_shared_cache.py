@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 # Two hosts with openviking-server on each shared provider, and the SSD tier of Mooncake. Needs root.
-"""Measures which share of the file contents a shared cache still reads from S3; see bench/README.md."""
+"""Measures which share of the file contents a shared cache still reads from S3.
+
+Each provider is set up as in its guide. Two simulated hosts run openviking-server with default timeouts. The first
+reads 200 files from S3, and then the second reads them. Both restart, and read them again. A file came from the backend
+if the host's proxy saw a GET for it, also one of prefetching.
+
+For the SSD tier, `ragfs serve` reads 600 files of 64 KiB, five a second, through a storage node with 16 MiB of memory.
+It then restarts, and reads them again.
+"""
 
 import argparse
 import json
@@ -115,7 +123,9 @@ def measure_ssd(bucket: DelayedBucket) -> float:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/run shared_cache", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="bench/run shared_cache", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--quick", action="store_true", help="the same: the benchmark always makes one run")
     parser.add_argument("--providers", nargs="+", choices=ENGINES, default=list(ENGINES))
     options = parser.parse_args()

@@ -85,8 +85,8 @@ class DelayedBucket:
     def __exit__(self, *_error):
         self._resources.close()
 
-    def proxy(self, listing_page_ms: int = 0) -> DelayingProxy:
-        return DelayingProxy(self._port, self._loop, LATENCY_MS, listing_page_ms)
+    def proxy(self) -> DelayingProxy:
+        return DelayingProxy(self._port, self._loop, LATENCY_MS)
 
     def set_object(self, key: str, data: bytes | None) -> None:
         """Stores or deletes an object without RAGFS and without the delay."""

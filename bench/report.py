@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""Generates the pages of results, the table of the READMEs and the charts in docs/img from bench/results.json.
+"""Generates bench/RESULTS.md, the table of the READMEs and the charts in docs/img from bench/results.json.
 
-The charts need matplotlib.
+The charts need matplotlib: run `scripts/install_packages.sh charts`.
 """
 
 import argparse
@@ -19,28 +19,23 @@ from report_tables import number
 ROOT = Path(__file__).resolve().parents[1]
 RESULTS, CHART = ROOT / "bench/results.json", ROOT / "docs/img/openviking.png"
 AGENTS_CHART = ROOT / "docs/img/agents.png"
-MAIN_PAGE, MICRO_PAGE = ROOT / "bench/RESULTS.md", ROOT / "bench/MICROBENCHMARKS.md"
+PAGE = ROOT / "bench/RESULTS.md"
 READMES = ROOT / "README.md", ROOT / "README_CN.md"
-INTRODUCTIONS = {
-    MAIN_PAGE: (
-        "Benchmark results",
-        "This page shows how long whole requests and commands take with RAGFS, and what happens under faults.\n"
-        "[Microbenchmarks](MICROBENCHMARKS.md) measure single components. *Upstream* is OpenViking's own module.\n"
-        "S3 is a local server with an added delay; no benchmark uses AWS.",
-    ),
-    MICRO_PAGE: (
-        "Microbenchmarks",
-        "This page compares single components of RAGFS with specialized libraries and with plain system calls.\n"
-        "To decide whether RAGFS helps your application, read the [results of whole requests](RESULTS.md) instead.",
-    ),
-}
-SAME_NOTE = '"Same" means that the difference is within the [error of the measurement](README.md#method).'
-SUMMARY_NOTES = {
-    MAIN_PAGE: f"{SAME_NOTE} The sections below have all other results.\n"
+INTRODUCTION = (
+    "This page shows how long requests and commands take with RAGFS, and what happens under faults. The sections from "
+    "[hit](#hit) on\nmeasure single components. *Upstream* is OpenViking's own module. S3 is a local server with an "
+    "added delay."
+)
+SUMMARY_NOTE = (
+    '"Same" means that the difference is within the [error of the measurement](README.md#method).\n'
     "RAGFS is also slower in some [single calls](#calls), on [network volumes](#volumes), and in some work "
-    "on the [FUSE mount](#mount).",
-    MICRO_PAGE: SAME_NOTE,
-}
+    "on the [FUSE mount](#mount)."
+)
+SECTIONS_NOTE = (
+    "`bench/run NAME` measures the section NAME, and [results.json](results.json) has all its figures. "
+    "A speed-up is the peer's time divided by ours.\nValues are medians, unless a row says otherwise. The spread in "
+    "parentheses is from the first to the third quartile of the passes.\nThe [last section](#origin) names the machine."
+)
 FASTER, SLOWER = "#1f6fb4", "#d9730d"
 
 
@@ -48,12 +43,11 @@ def section(name: str, entry: dict | None) -> list[str]:
     description, blocks = BENCHMARKS[name]["description"], getattr(report_sections, name)
     if entry is None:
         return [f"## {name}", description, "Not run."]
-    command = f"`bench/run {name}{' --quick' if entry['mode'] == 'quick' else ''}`"
     if "error" in entry:
-        return [f"## {name}", description, f"{command} **failed**: {entry['error']}."]
+        return [f"## {name}", description, f"The benchmark **failed**: {entry['error']}."]
     if "outdated" in entry:
-        return [f"## {name}", description, f"The stored result of {command} is out of date. {entry['outdated']}"]
-    return [f"## {name}", f"{description} Command: {command}.", *filter(None, blocks(entry["result"]))]
+        return [f"## {name}", description, f"The stored result is out of date. {entry['outdated']}"]
+    return [f"## {name}", description, *filter(None, blocks(entry["result"]))]
 
 
 def machine_of(entry: dict) -> str:
@@ -64,37 +58,32 @@ def machine_of(entry: dict) -> str:
     )
 
 
-def page_of(name: str) -> Path:
-    return ROOT / "bench" / BENCHMARKS[name].get("page", MAIN_PAGE.name)
-
-
-def origin(entry: dict | None) -> str:
-    if entry is None:
-        return "Not run"
-    return f"Commit {entry['commit']} on {entry['date']}, {machine_of(entry)}"
-
-
-def page(run: dict, file: Path) -> str:
-    """Returns the text of `file`, which is a key of INTRODUCTIONS."""
-    title, introduction = INTRODUCTIONS[file]
-    entries = {name: run["benchmarks"].get(name) for name in BENCHMARKS if page_of(name) == file}
-    links_by_origin = {}
+def origins(entries: dict) -> list[str]:
+    """For each machine, a list of the runs that were made on it."""
+    machines = {}
     for name, entry in entries.items():
-        links_by_origin.setdefault(origin(entry), []).append(f"[{name}](#{name})")
+        run = f"Commit {entry['commit']} on {entry['date']}{', with `--quick`' if entry['mode'] == 'quick' else ''}"
+        machines.setdefault(machine_of(entry), {}).setdefault(run, []).append(f"[{name}](#{name})")
+    return [
+        f"{machine}:\n\n" + "\n".join(f"- {run}: {', '.join(links)}" for run, links in runs.items())
+        for machine, runs in machines.items()
+    ]
+
+
+def page(run: dict) -> str:
+    entries = {name: run["benchmarks"][name] for name in BENCHMARKS if name in run["benchmarks"]}
     blocks = [
-        f"# {title}",
+        "# Benchmark results",
         "<!-- Generated by bench/report.py from bench/results.json. Do not edit. -->",
-        introduction,
-        *(baselines(run["benchmarks"]) if file == MAIN_PAGE else []),
+        INTRODUCTION,
+        *baselines(entries),
         "The main results, each as a ratio of speeds:",
-        summary({name: entry for name, entry in entries.items() if entry}),
-        SUMMARY_NOTES[file],
-        "Values are medians, unless a row says otherwise. The spread in parentheses is from the first to the third "
-        "quartile\nof the passes. [README.md](README.md) explains the method, and the [last section](#origin) names "
-        "the machine.",
-        *(block for name, entry in entries.items() for block in section(name, entry)),
+        summary(entries),
+        SUMMARY_NOTE,
+        SECTIONS_NOTE,
+        *(block for name in BENCHMARKS for block in section(name, entries.get(name))),
         "## Origin",
-        "\n".join(f"- {text}: {', '.join(links)}" for text, links in links_by_origin.items()),
+        *origins(entries),
     ]
     return "\n\n".join(blocks) + "\n"
 
@@ -179,8 +168,7 @@ def draw_agents_chart(result: dict, file: Path) -> None:
 
 
 def write(run: dict) -> None:
-    for file in INTRODUCTIONS:
-        file.write_text(page(run, file))
+    PAGE.write_text(page(run))
     for file in READMES:
         file.write_text(with_figures(file.read_text(), run["benchmarks"]))
     if result := run["benchmarks"].get("openviking", {}).get("result"):

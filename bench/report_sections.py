@@ -1,10 +1,7 @@
-"""The sections of bench/RESULTS.md and bench/MICROBENCHMARKS.md.
+"""The sections of bench/RESULTS.md. Function NAME turns the JSON of benchmark NAME into paragraphs."""
 
-Function NAME turns the JSON of benchmark NAME into paragraphs.
-"""
-
-from report_speed import SUMMARY_AGENTS, agents_speed
-from report_tables import Row, cell, comparison, figures, table, with_spread
+from report_speed import SUMMARY_AGENTS
+from report_tables import Row, cell, comparison, figures, number, table, with_spread
 
 REQUESTS = {
     "read": "read",
@@ -42,125 +39,52 @@ AGENT_SET_UPS = [
     ("S3, locks in memory", "s3", "s3_upstream"),
     ("a replica", "replica", "replica_upstream"),
 ]
-JOB_ROWS = [
-    Row("local speed-up of a message with `durability: none`", "local_message_unsynced"),
-    Row("CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
+OPENVIKING_ROWS = [
+    Row("defaults: local speed-up, geometric mean of the warm rows", "local_default_read_speedup"),
+    Row("defaults with `durability: none`: local speed-up of a message", "local_message_unsynced"),
+    Row("defaults: CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
+    Row("defaults: warm requests that wait for S3", "s3_warm_waits"),
+    Row("the same after the pause", "s3_paused_waits"),
+    Row("defaults: time on S3 / time on memfs after the pause, geometric mean", "s3_paused_over_floor"),
+    Row("tuned: S3 data requests, sum of the warm rows", "s3_warm_requests"),
+    Row("tuned: time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
 ]
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 
 def openviking(result: dict) -> list[str]:
-    def requests(backend: str, columns: dict[str, str], ours: str, upstream: str, rounds: str) -> str:
+    columns = {
+        "default": "speed-up",
+        "paused": "after a 130 s pause",
+        "speedup": "tuned speed-up",
+        "vs_redis": "tuned, over upstream with its Redis cache",
+    }
+
+    def requests(backend: str, title: str) -> str:
         return table(
-            ["request", "rounds", "upstream, ms", "RAGFS, ms", *columns.values()],
+            [title, "upstream, ms", "RAGFS, ms", *columns.values(), "control"],
             (
                 [
                     REQUESTS.get(name, name),
-                    row["rounds"][rounds],
-                    row["median_ms"][upstream],
-                    row["median_ms"][ours],
-                    *(with_spread(row["ratios"].get(ratio), row.get("spread", {}).get(ratio)) for ratio in columns),
+                    row["median_ms"]["upstream_default"],
+                    row["median_ms"]["ours_default"],
+                    *(with_spread(row["ratios"].get(ratio), row["spread"].get(ratio)) for ratio in columns),
+                    row["ratios"].get("control"),
                 ]
                 for name, row in result["rows"][backend].items()
             ),
         )
 
-    blocks = [
+    return [
         "![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
-        "A speed-up is upstream's time divided by ours. The control compares upstream with itself, so it shows "
-        "the error.",
-    ]
-    tuned = {"speedup": "speed-up", "vs_redis": "over upstream with its Redis cache", "control": "control"}
-    for backend, title in (("local", "Local disk"), ("s3", f"S3 with {result['s3_latency_ms']} ms per request")):
-        blocks += [
-            f"{title}, with default settings:",
-            requests(
-                backend,
-                {"default": "speed-up", "paused": "after a 130 s pause"},
-                "ours_default",
-                "upstream_default",
-                "default_rounds",
-            ),
-            f"{title}, with path locks in memory and without syncing:",
-            requests(backend, tuned, "ours", "upstream", "rounds"),
-        ]
-    servers = {
-        "upstream_default": "upstream, defaults",
-        "upstream": "upstream, locks in memory",
-        "redis": "upstream, also with its Redis cache",
-        "ours_default": "RAGFS, defaults",
-        "ours": "RAGFS, locks in memory",
-    }
-    if common := {name: row for name, row in result["rows"]["s3"].items() if "default_vs_redis" in row["ratios"]}:
-        blocks += [
-            "S3, with default settings and at the best. These servers took turns in one group. Times are in ms:",
-            table(
-                ["request", *servers.values(), "speed-up of our defaults over upstream with its cache"],
-                (
-                    [
-                        REQUESTS[name],
-                        *(row["median_ms"][server] for server in servers),
-                        with_spread(row["ratios"]["default_vs_redis"], row["spread"]["default_vs_redis"]),
-                    ]
-                    for name, row in common.items()
-                ),
-            ),
-        ]
-    blocks += [
-        "With default settings:",
-        figures(
-            result,
-            Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup"),
-            Row("local speed-up of a message or a new session, the worse", "local_default_write_speedup"),
-            Row(
-                "time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
-                "s3_paused_over_floor",
-            ),
-            *(row for row in (*JOB_ROWS, *WAIT_ROWS) if row.key in result),
-        ),
-    ]
-    return [
-        *blocks,
-        "With path locks in memory and without syncing:",
-        figures(
-            result,
-            Row("S3 data requests, sum of the warm rows", "s3_warm_requests"),
-            Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
-            Row("speed-up of the first ls on S3", "s3_cold_ls_speedup"),
-            Row("speed-up of the import on S3", "s3_import_speedup"),
-            Row("speed-up in the worst row", "worst_speedup"),
-            Row("largest deviation of the control from 1", "worst_control_error"),
-        ),
+        "Both modules have default settings. In the *tuned* columns, both keep their path locks in memory and do not "
+        "sync.\nThe control compares the tuned upstream with itself, so its distance from 1 shows the error.",
+        requests("local", "local disk"),
+        requests("s3", f"S3, {result['s3_latency_ms']} ms per request"),
+        figures(result, *(row for row in OPENVIKING_ROWS if row.key in result)),
     ]
 
 
-def pace(result: dict) -> list[str]:
-    phases = {"steady": "minutes 2 to 5", "restart": "after a restart", "new_host": "on a new host"}
-    rows = [
-        *((f"share of reads that wait for S3, {label}", f"{phase}_waited") for phase, label in phases.items()),
-        ("scan requests per minute", "scan_requests_per_minute"),
-        ("longest time until an outside change is seen, s", "outside_change_seconds"),
-        ("stale reads of the other host's files", "stale_reads"),
-    ]
-    return [
-        f"Files: {result['files']:,}. A change that was never seen counts until the end of the fifth minute.",
-        comparison(result, (Row(label, key, "", f"rclone_{key}") for label, key in rows), "rclone", "RAGFS"),
-        comparison(
-            result,
-            (
-                Row(f"mean read, {label}, ms", f"{phase}_speedup", f"{phase}_mean_ms", f"rclone_{phase}_mean_ms")
-                for phase, label in phases.items()
-            ),
-            "rclone",
-            "speed-up",
-        ),
-    ]
-
-
-WAIT_ROWS = [
-    Row("warm requests that wait for S3", "s3_warm_waits"),
-    Row("the same after a pause of 130 s", "s3_paused_waits"),
-]
 FLEET_ROWS = [
     Row(label, key)
     for label, key in [
@@ -197,40 +121,26 @@ def fleet(result: dict) -> list[str]:
 
 
 def agents(result: dict) -> list[str]:
-    def load(rows: dict) -> str:
-        columns = {
-            "median_ms": "median, ms",
-            "p99_ms": "p99, ms",
-            "cpu_ms": "CPU per request, ms",
-            "s3_per_read": "S3 requests per read",
-        }
-        return table(
-            ["server", "turns per second", *columns.values()],
-            (
-                [label, with_spread(row["turns_per_s"], row["spread"]), *map(row.get, columns)]
-                for name, label in AGENT_SERVERS.items()
-                if (row := rows.get(name))
-            ),
-        )
+    details = {
+        "median_ms": "median, ms",
+        "p99_ms": "p99, ms",
+        "cpu_ms": "CPU per request, ms",
+        "s3_per_read": "S3 requests per read",
+    }
 
-    ratios = {
-        "lock_files_over_memory": "turns with 16 agents on S3, lock files / locks in memory",
-        "lock_files_over_upstream": "turns with 16 agents on S3, lock files / upstream with lock files",
-        "lock_files_over_tuned": "turns with 16 agents on S3, lock files / upstream with locks in memory",
-        "lock_files_over_redis": "turns with 16 agents on S3, lock files / upstream with its Redis cache",
-        "replica_over_single": "turns with 16 agents on S3, a replica / a single server",
-        "s3_over_tuned": "turns with 16 agents on S3, locks in memory / upstream with locks in memory",
-        "s3_over_redis": "turns with 16 agents on S3, locks in memory / upstream with its Redis cache",
+    def load(name: str) -> list:
+        rows = {count: servers.get(name, {}) for count, servers in result["load"].items()}
+        rates = [with_spread(row.get("turns_per_s"), row.get("spread")) for row in rows.values()]
+        return [*rates, *map(rows.get(SUMMARY_AGENTS, {}).get, details)]
+
+    ratios = {  # the summary has the others
+        "lock_files_over_memory": "turns on S3, lock files / locks in memory",
+        "lock_files_over_redis": "turns on S3, lock files / upstream with its Redis cache",
+        "replica_over_single": "turns on S3, a replica / a single server",
+        "s3_over_tuned": "turns on S3 with locks in memory, RAGFS / upstream",
+        "s3_over_memfs": "turns on S3 with locks in memory / no storage",
+        "disk_over_upstream": "turns on a disk, default settings / upstream",
     }
-    set_ups = {
-        "disk_backup_over_upstream": ("on a disk, the guide's set-up / upstream", "disk", "disk_upstream"),
-        "replica_over_upstream": ("on S3, a replica / upstream with lock files", "replica", "replica_upstream"),
-    }
-    for key, (label, *servers) in set_ups.items():  # the benchmark does not report these ratios itself
-        if set(servers) <= set(result["load"].get(SUMMARY_AGENTS, {})):
-            speed = agents_speed(result, *servers)
-            result = result | {key: speed.median, "spread": result["spread"] | {key: speed.spread}}
-            ratios[key] = f"turns with 16 agents {label}"
     slow = {"idle_ms": "cached read, idle, ms", "busy_ms": "beside the agents, ms", "turns_per_s": "turns per second"}
     blocks = [
         "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
@@ -240,10 +150,14 @@ def agents(result: dict) -> list[str]:
     ]
     if threads := result.get("executor_threads", {}).get("s3"):
         blocks[-1] += f" All servers on S3, and the one without storage, have the guide's {threads} executor threads."
-    for count, rows in result["load"].items():
-        blocks += [f"With {count} {'agent' if count == '1' else 'agents'}:", load(rows)]
     return [
         *blocks,
+        f"The first columns have the turns per second. "
+        f"The other columns, and the ratios below, are for {SUMMARY_AGENTS} agents.",
+        table(
+            ["server", *(f"{count} agent{'s' * (count != '1')}" for count in result["load"]), *details.values()],
+            ([label, *load(name)] for name, label in AGENT_SERVERS.items()),
+        ),
         "With 16 agents, and 250 ms per S3 request (one pass):",
         table(
             ["server", *slow.values()],
@@ -257,8 +171,6 @@ def agents(result: dict) -> list[str]:
         figures(
             result,
             *(Row(label, key) for key, label in ratios.items() if key in result),
-            Row("turns with 16 agents, S3 with locks in memory / no storage", "s3_over_memfs"),
-            Row("turns with 16 agents on a disk, default settings / upstream", "disk_over_upstream"),
             Row("share of cached reads that need no thread beside a writer, worst set-up", "inline_beside_writer"),
             Row("our failed requests, without those 409s", "failed_requests"),
             Row("memory of the module after reading 300 MB of local files, MiB", "local_pass_mib"),
@@ -299,37 +211,41 @@ def degraded(result: dict) -> list[str]:
             ["case", *columns.values()],
             ([name.replace("_", ", "), *(row[key] for key in columns)] for name, row in result["cases"].items()),
         ),
-        figures(
-            result,
-            Row("mean read over that without a cache, worst", "mean_over_uncached"),
-            Row("share from S3 with a lost node, worst", "from_backend"),
-            Row("wrong reads", "wrong_reads"),
-        ),
+        figures(result, Row("wrong reads", "wrong_reads")),
     ]
 
 
 def calls(result: dict) -> list[str]:
-    rows = result["rows"]
+    rows, scenarios = result["rows"], {}
+    for name in sorted(rows, key=lambda name: rows[name]["ratio"]):
+        storage, scenario, *_ = name.split(".")
+        scenarios.setdefault((storage, scenario), []).append(name)
+
+    def cells(names: list[str]) -> list:
+        worst, best = rows[names[0]], rows[names[-1]]
+        return [
+            f"`{names[0]}`",
+            with_spread(worst["ratio"], worst["spread"]),
+            *map(worst.get, ("us", "upstream_us", "synced_us")),
+            f"{worst['rounds']}/{worst['upstream_rounds']}" if "upstream_rounds" in worst else "",
+            best["ratio"] if len(names) > 1 else None,
+        ]
+
     return [
-        f"Upstream is faster in {result['rows_behind']} of {len(rows)} rows, which come first. "
-        "[calls_scenarios.py](calls_scenarios.py) has the work of each row.\n"
+        f"Upstream is faster in {result['rows_behind']} of {len(rows)} rows. A scenario of "
+        "[calls_scenarios.py](calls_scenarios.py) has a row for each size and step.\nThe table shows our **worst** row "
+        "of each scenario, and the speed-up of our best.\n"
         "Upstream never syncs, so writes on a disk are compared with `durability: none`; *synced* is our default. "
-        f"A *cold* call is the first of a new process.\nS3 answers after {result['s3_latency_ms']} ms, and a *round* "
-        "is a group of its requests that are sent together.",
+        f"A *cold* call is the first of a new process.\nS3 answers after {result['s3_latency_ms']} ms.",
         table(
-            ["row", "speed-up", "RAGFS, µs", "upstream, µs", "synced, µs", "rounds", "upstream's rounds"],
-            (
-                [f"`{name}`", with_spread(row["ratio"], row["spread"])]
-                + [row.get(key) for key in ("us", "upstream_us", "synced_us", "rounds", "upstream_rounds")]
-                for name, row in rows.items()
-            ),
+            ["worst row", "speed-up", "RAGFS, µs", "upstream, µs", "synced, µs", "rounds, ours/upstream's", "best"],
+            map(cells, scenarios.values()),
         ),
         "System calls of all threads, with default settings:",
         table(
             ["work", "RAGFS", "upstream"],
             ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items()),
         ),
-        figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio")),
     ]
 
 
@@ -339,7 +255,6 @@ def faults(result: dict) -> list[str]:
             ["measurement", "RAGFS", "upstream"],
             ([label, row["ours"], row["upstream"]] for label, row in result["rows"].items()),
         ),
-        comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files")], "upstream", "RAGFS"),
     ]
 
 
@@ -347,7 +262,6 @@ def hit(result: dict) -> list[str]:
     def rows(suffix: str, load: str) -> list[Row]:
         return [
             Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}"),
-            Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
             Row(
                 f"p50, {load}, the peer's keys hashed in advance, ns",
                 f"ratio_p50_prehashed{suffix}",
@@ -370,59 +284,6 @@ def hit(result: dict) -> list[str]:
         backend(""),
         "In S3:",
         backend("_s3"),
-    ]
-
-
-def miss(result: dict) -> list[str]:
-    return [
-        comparison(
-            result,
-            [
-                Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns"),
-                Row(
-                    "p50, file stored in the cache, ns", "ratio_fill_p50", "miss_fill_p50_ns", "open_read_close_p50_ns"
-                ),
-            ],
-            "system calls",
-        )
-    ]
-
-
-def write(result: dict) -> list[str]:
-    return [
-        comparison(
-            result,
-            [
-                Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns"),
-                Row(
-                    f"import of {result['import_files']:,.0f} files, ms",
-                    "import_ratio",
-                    "import_cached_ms",
-                    "import_uncached_ms",
-                ),
-            ],
-            "no cache",
-        ),
-        figures(result, Row("hit ratio of the working set after the imports", "working_set_hit_rate_after_import")),
-    ]
-
-
-def coalesce(result: dict) -> list[str]:
-    return [
-        comparison(
-            result,
-            [
-                Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms"),
-                Row(
-                    "p99 against one thread that sleeps and then wakes the others, ms",
-                    "ratio_floor",
-                    "p99_ms",
-                    "floor_p99_ms",
-                ),
-            ],
-            "baseline",
-        ),
-        figures(result, Row("backend reads in the worst round", "backend_reads")),
     ]
 
 
@@ -488,7 +349,7 @@ def rclone(result: dict) -> list[str]:
                     row["rclone_ms"],
                     row["ragfs_ms"],
                     cell(row, "speedup"),
-                    cell(row, "control"),
+                    row["control"],
                 ]
                 for name, row in result["rows"].items()
             ),
@@ -513,6 +374,11 @@ def rclone(result: dict) -> list[str]:
 def mount(result: dict) -> list[str]:
     names = {"ragfs": "RAGFS", "exclusive": "`--exclusive`", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
     result = result | {"untar_speedup": result["ms"]["untar"]["rclone"] / result["ms"]["untar"]["ragfs"]}
+
+    def work(row: str, name: str) -> str:
+        time, requests = number(result["ms"][row].get(name)), result["requests"][row].get(name)
+        return time if requests is None or name == "local" else f"{time} ({number(requests)})"
+
     return [
         f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
         f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
@@ -522,20 +388,15 @@ def mount(result: dict) -> list[str]:
             Row("warm `rg`, speed-up over rclone", "warm_rg_speedup"),
             Row("cold `rg`, speed-up over rclone", "cold_rg_speedup"),
             Row("`tar -x`, speed-up over rclone", "untar_speedup"),
-            Row("requests of a cold `find`", "cold_find_requests"),
-            Row("requests of all warm passes", "warm_requests"),
             Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local"),
             Row("requests per file of `tar -x`", "untar_requests_per_file"),
             Row("the same with `--exclusive`", "exclusive_untar_requests_per_file"),
             Row("stale results with two mounts", "stale_results"),
             Row("lost appends with two mounts", "lost_appends"),
         ),
-        *(
-            table(
-                [title, *names.values()],
-                ([row.replace("_", " "), *map(cells.get, names)] for row, cells in result[key].items()),
-            )
-            for key, title in (("ms", "milliseconds"), ("requests", "S3 requests"))
+        table(
+            ["milliseconds (S3 requests)", *names.values()],
+            ([row.replace("_", " "), *(work(row, name) for name in names)] for row in result["ms"]),
         ),
     ]
 
@@ -561,8 +422,6 @@ def trace(result: dict) -> list[str]:
         ),
         figures(
             result,
-            Row("hit ratio / LRU's, at the worst size", "worst_vs_lru"),
-            Row("hit ratio / LFU's, at the worst size", "worst_vs_lfu"),
             Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio"),
         ),
         "With and without prefetching. Precision is the share of prefetched objects that were read later. "
@@ -574,69 +433,6 @@ def trace(result: dict) -> list[str]:
                 for part in (4, 1)
                 for pace, label in paces.items()
             ),
-        ),
-    ]
-
-
-def scale(result: dict) -> list[str]:
-    columns = {
-        "get_ns": "get, ns",
-        "put_ns": "put, ns",
-        "missing_load_ns": "memory latency, ns",
-        "bytes_per_object": "overhead per object, bytes",
-    }
-    return [
-        table(
-            ["objects", *columns.values()],
-            ([10**power, *(result.get(f"{key}_1e{power}") for key in columns)] for power in range(4, 8)),
-        ),
-        figures(
-            result,
-            Row("overhead per object at the worst size, bytes", "bytes_per_object"),
-            Row("(get - memory latency) / get with a tenth of the objects, at the worst size", "ns_ratio"),
-        ),
-    ]
-
-
-def store_hit(result: dict) -> list[str]:
-    return [
-        comparison(
-            result,
-            [
-                Row("mean, ns", "ratio", "hit_ns", "hyper_clock_ns"),
-                Row("mean, 57-byte keys in RAGFS, ns", "ratio_long_key", "hit_long_key_ns", "hyper_clock_ns"),
-                Row("hits per second on 2 threads", "throughput_ratio_2", "hits_per_s_2", "hyper_clock_hits_per_s_2"),
-            ],
-            "HyperClockCache",
-        )
-    ]
-
-
-def disk(result: dict) -> list[str]:
-    hits = {"4k": "4 KiB, direct I/O", "64k": "64 KiB, direct I/O", "4k_buffered": "4 KiB, page cache"}
-    return [
-        comparison(
-            result,
-            [
-                *(
-                    Row(
-                        f"hit of {label}, against `pread`, p50, µs",
-                        f"ratio_{key}_p50",
-                        f"hit_{key}_p50_us",
-                        f"pread_{key}_p50_us",
-                    )
-                    for key, label in hits.items()
-                ),
-                Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s"),
-            ],
-            "baseline",
-        ),
-        figures(
-            result,
-            Row("bytes written / bytes of the records", "write_amplification"),
-            Row("first hit after a restart, ms", "recovery_first_hit_ms"),
-            Row("loading the index, ms per million objects", "recovery_ms_per_million"),
-            Row("index, bytes per object", "index_bytes_per_object"),
         ),
     ]
 
@@ -660,38 +456,6 @@ def disk_peers(result: dict) -> list[str]:
                 ]
                 for size in (4, 64)
                 for key, (label, ratio) in metrics.items()
-            ),
-        ),
-    ]
-
-
-def backends(result: dict) -> list[str]:
-    names = {"localfs": "local disk", "sqlite": "SQLite", "postgresql": "PostgreSQL", "mariadb": "MariaDB"}
-    operations = ("read", "stat", "list", "tree")
-    return [
-        comparison(
-            result,
-            (
-                Row(f"{label}, {call}, µs", f"{name}_{call}_speedup", f"{name}_{call}_cached_us", f"{name}_{call}_us")
-                for name, label in names.items()
-                for call in operations
-            ),
-            "no cache",
-            "speed-up",
-        ),
-        "S3 with 20 ms per request. These are means per call of one pass, which includes the misses.",
-        table(
-            ["call", "no cache, ms", "requests", "cache, ms", "requests", "second pass, ms", "requests"],
-            (
-                [
-                    call,
-                    *(
-                        result.get(f"s3_20ms_{call}{variant}_{unit}")
-                        for variant in ("", "_cached", "_cached_again")
-                        for unit in ("ms", "requests")
-                    ),
-                ]
-                for call in (*operations, "grep")
             ),
         ),
     ]
@@ -815,6 +579,7 @@ def s3_rounds(result: dict) -> list[str]:
         "doubled": "doubled",
     }
     return [
+        "A *round* is a group of S3 requests that are sent together. "
         f"The floor counts only the requests that store, copy or delete OpenViking's files. {RANGE_NOTE}",
         table(
             ["rounds", "upstream", "RAGFS", "floor", "our requests"],
@@ -944,17 +709,10 @@ def fence(result: dict) -> list[str]:
 
 def grep(result: dict) -> list[str]:
     def rows(name: str, label: str) -> list[Row]:
+        keys = {kind: f"{name}_{kind.lower()}" for kind in ("literal", "regex", "Chinese")}
         return [
-            *(
-                Row(
-                    f"{label}, {kind} pattern, ms",
-                    key := f"{name}_{kind.lower()}",
-                    f"{key}_ragfs_ms",
-                    f"{key}_ripgrep_ms",
-                )
-                for kind in ("literal", "regex", "Chinese")
-            ),
-            Row(f"{label}, the worst of these", f"{name}_over_ripgrep"),
+            Row(f"{label}, {kind} pattern, ms", key, f"{key}_ragfs_ms", f"{key}_ripgrep_ms")
+            for kind, key in keys.items()
         ]
 
     return [
@@ -992,16 +750,4 @@ def fsspec(result: dict) -> list[str]:
             [f"stale reads of {result['checked_reads']}, right after a write by", *names.values()],
             ([label, *(result[key][fs] for fs in names)] for key, label in writers.items()),
         ),
-    ]
-
-
-def large_tree(result: dict) -> list[str]:
-    return [
-        f"Files: {result['files']:,}. Cache: {result['cache_mib']} MiB. Upload: {result['upload_mib']:,} MiB. "
-        f"Concurrent clients: {result['clients']}.",
-        table(
-            ["step", "seconds", "peak memory so far, MiB"],
-            ([name.replace("_", " "), step["seconds"], step["peak_mib"]] for name, step in result["steps"].items()),
-        ),
-        figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib")),
     ]

@@ -1,4 +1,4 @@
-"""The summary of each page of results: the speed of RAGFS relative to its peers."""
+"""The summary of RESULTS.md: the speed of RAGFS relative to its peers."""
 
 from collections.abc import Callable
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""Runs every benchmark once, stores the results in bench/results.json, and generates the pages from them."""
+"""Runs every benchmark once, stores the results in bench/results.json, and generates the page and the charts."""
 
 import argparse
 import datetime
@@ -23,7 +23,7 @@ def git(*arguments: str) -> str:
 
 def commit() -> str:
     """The measured commit, with "-modified" if a tracked file other than the generated results has changed."""
-    generated = (report.RESULTS, report.CHART, report.AGENTS_CHART, *report.INTRODUCTIONS, *report.READMES)
+    generated = (report.RESULTS, report.CHART, report.AGENTS_CHART, report.PAGE, *report.READMES)
     outputs = [f":!{path.relative_to(report.ROOT)}" for path in generated]
     is_modified = git("status", "--porcelain", "--untracked-files=no", "--", ".", *outputs)
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("-modified" if is_modified else "")
@@ -79,6 +79,10 @@ def parse_options():
 
 def main() -> int:
     options = parse_options()
+    if subprocess.run(
+        [report.ROOT / "scripts/install_packages.sh", "charts"], stdout=sys.stderr, check=False
+    ).returncode:
+        return 1  # the script has printed the reason
     # A run may be interrupted before its first result.
     resumes = (options.resume or options.only) and report.RESULTS.exists()
     run = json.loads(report.RESULTS.read_text()) if resumes else {"benchmarks": {}}

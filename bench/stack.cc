@@ -30,14 +30,14 @@ CacheConfig no_cache() {
   return cache;
 }
 
-Stack::Stack(MountConfig mount, CacheConfig cache, bool is_long_running) {
+Stack::Stack(MountConfig mount, CacheConfig cache) {
   mount.path = "/";
   if (cache.enabled) {
     cache.name_space = std::filesystem::path(state_.path()).filename();
     cache.state_dir = state_.path();
   }
   Config config;
-  config.is_long_running = is_long_running;
+  config.is_long_running = true;
   config.mounts = {std::move(mount)};
   config.cache = std::move(cache);
   auto opened = Instance::open(config);

@@ -24,7 +24,7 @@ CacheConfig no_cache();
 class Stack {
  public:
   // Each Stack has its own cache, in its own namespace. Prints the instance's warnings, and exits after an error.
-  Stack(MountConfig mount, CacheConfig cache, bool is_long_running = true);
+  Stack(MountConfig mount, CacheConfig cache);
 
   FileSystem& fs() const { return instance_->fs(); }
   CacheManager& cache() const { return *instance_->cache(); }

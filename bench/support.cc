@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <sched.h>
-#include <sys/mman.h>
 
 #include <algorithm>
 #include <chrono>
@@ -10,7 +9,6 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 #include <nlohmann/json.hpp>
 #include <numeric>
 #include <random>
@@ -94,14 +92,6 @@ std::vector<uint32_t> zipf_draws(uint32_t items, double exponent, size_t count, 
   return draws;
 }
 
-std::vector<uint32_t> uniform_draws(uint32_t items, size_t count, uint64_t seed) {
-  std::mt19937_64 random(seed);
-  std::uniform_int_distribution<uint32_t> uniform(0, items - 1);
-  std::vector<uint32_t> draws(count);
-  for (uint32_t& draw : draws) draw = uniform(random);
-  return draws;
-}
-
 double percentile(std::vector<double> samples, double quantile) {
   if (samples.empty()) return 0;
   const auto position = std::lround(quantile * static_cast<double>(samples.size() - 1));
@@ -126,39 +116,6 @@ TempDirectory::TempDirectory() : path_(std::filesystem::temp_directory_path() / 
 }
 
 TempDirectory::~TempDirectory() { std::filesystem::remove_all(path_); }
-
-size_t resident_bytes() {
-  std::ifstream status("/proc/self/status");
-  for (std::string word; status >> word;) {
-    size_t kib = 0;
-    if (word == "RssAnon:" && status >> kib) return kib * 1024;
-  }
-  return 0;
-}
-
-MemoryLatencyProbe::MemoryLatencyProbe(size_t bytes) : bytes_(bytes) {
-  void* memory = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (memory == MAP_FAILED) {
-    fmt::print(stderr, "cannot allocate {} bytes\n", bytes);
-    std::exit(1);
-  }
-  madvise(memory, bytes, MADV_NOHUGEPAGE);
-  cells_ = static_cast<uint64_t*>(memory);
-  // Link all cache lines into one random cycle (Sattolo's algorithm), so that each load depends on the previous one.
-  const size_t lines = bytes / 64;
-  std::mt19937_64 random(1);
-  for (size_t i = 0; i < lines; ++i) cells_[i * 8] = i * 8;
-  for (size_t i = lines - 1; i > 0; --i) std::swap(cells_[i * 8], cells_[random() % i * 8]);
-}
-
-MemoryLatencyProbe::~MemoryLatencyProbe() { munmap(cells_, bytes_); }
-
-double MemoryLatencyProbe::measure_ns(size_t loads) {
-  const int64_t start = now_ns();
-  for (size_t i = 0; i < loads; ++i) position_ = cells_[position_];
-  keep(position_);
-  return static_cast<double>(now_ns() - start) / static_cast<double>(loads);
-}
 
 void Report::add(std::string_view key, double value) { results_.emplace_back(key, value); }
 

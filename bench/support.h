@@ -41,8 +41,6 @@ inline void keep(const T& value) {
 // Returns `count` indexes below `items` with a Zipf distribution (rank r has weight r^-exponent). Ranks are assigned
 // randomly, so that popular items are not adjacent.
 std::vector<uint32_t> zipf_draws(uint32_t items, double exponent, size_t count, uint64_t seed);
-// Returns `count` uniformly distributed indexes below `items`.
-std::vector<uint32_t> uniform_draws(uint32_t items, size_t count, uint64_t seed);
 
 // Returns the given quantile (0 to 1) of the samples, or 0 if there are none.
 double percentile(std::vector<double> samples, double quantile);
@@ -65,24 +63,6 @@ class TempDirectory {
 
  private:
   std::string path_;
-};
-
-// Anonymous resident memory of this process, in bytes.
-size_t resident_bytes();
-
-// Measures the latency of a load that misses the CPU caches, by chasing pointers through `bytes` of 4 KiB pages.
-class MemoryLatencyProbe {
- public:
-  explicit MemoryLatencyProbe(size_t bytes);
-  ~MemoryLatencyProbe();
-  MemoryLatencyProbe(const MemoryLatencyProbe&) = delete;
-  MemoryLatencyProbe& operator=(const MemoryLatencyProbe&) = delete;
-  double measure_ns(size_t loads);
-
- private:
-  uint64_t* cells_;
-  size_t bytes_;
-  uint64_t position_ = 0;
 };
 
 // The results of a benchmark, in the order in which they were added.

@@ -37,18 +37,14 @@ def describe(head: bytes, body: bytes) -> Request:
 
 
 class DelayingProxy:
-    """Serves one client on `endpoint`. `requests` may be read from any thread.
+    """Serves one client on `endpoint`. `requests` may be read from any thread."""
 
-    A listing takes `listing_page_ms` longer for each 1,000 keys.
-    """
-
-    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, latency_ms: int, listing_page_ms: int):
+    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, latency_ms: int):
         self.requests: list[Request] = []
         self.latency_ms = latency_ms
         self.is_delaying = lambda: True  # a benchmark may turn the latency off for its preparations
         self.hold_s = 0.0  # a further delay of all requests, except those for the epoch record
-        self.last_reply_s = 0.0  # of time.monotonic()
-        self._server_port, self._key_delay_s = server_port, listing_page_ms / 1000 / 1000
+        self._server_port = server_port
         self._relays = set()  # the event loop keeps only weak references to tasks
         listening = asyncio.start_server(self._relay, "127.0.0.1", 0, backlog=1024)
         self._listener = asyncio.run_coroutine_threadsafe(listening, loop).result()
@@ -79,10 +75,7 @@ class DelayingProxy:
     async def _pass_replies(self, reader, writer, unanswered: list[Request]) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while data := await reader.read(1 << 18):
-                if self._key_delay_s and (keys := data.count(b"</Key>") + data.count(b"</CommonPrefixes>")):
-                    await asyncio.sleep(keys * self._key_delay_s)
-                self.last_reply_s = time.monotonic()
                 if unanswered:
-                    unanswered.pop().reply_s = self.last_reply_s
+                    unanswered.pop().reply_s = time.monotonic()
                 writer.write(data)
                 await writer.drain()

@@ -100,8 +100,6 @@ SLEEPS = {
     "plugins/mooncake/mooncake_engine.cc": "the store sends no notification after an eviction",
     "ragfs/store/memory/spin_lock.cc": "backoff after spinning and yielding",
     "bench/bench_trace.cc": "simulates an agent's think time",
-    "bench/bench_miss.cc": "lets new files age, because their change time cannot be set",
-    "bench/bench_coalesce.cc": "the baseline: one thread sleeps for the backend's latency",
     "tests/proxy/fault_proxy.cc": "simulates a slow network",
     "tests/proxy/http_proxy.cc": "simulates a slow server",
     "tests/s3/s3_server.cc": "polls the state of another process",

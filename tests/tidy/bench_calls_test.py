@@ -35,5 +35,6 @@ def test_a_write_is_compared_without_syncs_and_shown_with_them():
     rows = {"disk.rm.1KB": slow, "s3.git.log": slow | {"ratio": 3, "rounds": 1}}
     keys = bench_calls.headline(rows)
     assert (keys["rm"], keys["append"], keys["git_read_rounds"], keys["rows_behind"]) == (0.5, None, 1, 1)
+    rows["disk.rm.10MB"] = slow | {"ratio": 2.5}
     page = "\n".join(report_sections.calls(keys | {"rows": rows, "s3_latency_ms": 15}))
-    assert "faster in 1 of 2 rows" in page and "| `disk.rm.1KB` | 0.500 | 8.00 | 4.00 | 1,000 |" in page
+    assert "faster in 1 of 3 rows" in page and "| `disk.rm.1KB` | 0.500 | 8.00 | 4.00 | 1,000 | 2.50 |" in page

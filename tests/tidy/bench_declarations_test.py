@@ -13,7 +13,7 @@ from declarations import BENCHMARKS
 from harness.support import ROOT
 
 REQUIRED = {"description", "packages", "build", "command"}
-OPTIONAL = {"page", "tools", "options", "quick_minutes"}
+OPTIONAL = {"tools", "options", "quick_minutes"}
 
 
 def builds(fields: dict) -> list[list[str]]:

@@ -1,4 +1,4 @@
-"""bench/RESULTS.md and bench/MICROBENCHMARKS.md are generated from bench/results.json."""
+"""bench/RESULTS.md is generated from bench/results.json."""
 
 import json
 
@@ -13,11 +13,13 @@ from report_speed import Speed, agents_speed, verdict
 from report_summary import RATIOS, speed_of
 
 
-def test_pages_are_generated():
+def test_the_page_is_generated():
     run = json.loads(report.RESULTS.read_text())
-    assert {report.page_of(name) for name in report.BENCHMARKS} == set(report.INTRODUCTIONS)
-    for file in report.INTRODUCTIONS:
-        assert file.read_text() == report.page(run, file), "run bench/report.py"
+    assert report.PAGE.read_text() == report.page(run), "run bench/report.py"
+
+
+def test_every_stored_result_has_a_benchmark():
+    assert set(json.loads(report.RESULTS.read_text())["benchmarks"]) <= set(report.BENCHMARKS)
 
 
 def test_the_page_can_show_every_server_of_agents():
@@ -34,7 +36,7 @@ def test_each_value_of_the_chart_has_enough_samples():
     assert min(samples.values()) >= MIN_PLOTTED_ROUNDS, samples
 
 
-def test_the_summaries_omit_no_row():
+def test_the_summary_omits_no_row():
     entries = json.loads(report.RESULTS.read_text())["benchmarks"]
     assert [(ratio.label, ratio.peer) for ratio in RATIOS if not speed_of(ratio, entries)] == []
 

@@ -63,7 +63,7 @@ def start_servers(site: Site) -> tuple[dict[str, Server], dict[str, DelayingProx
         environment = Environment(site.home / f"{prefix}-venv")
         if name == OURS:
             environment.install()
-        proxies[name] = DelayingProxy(moto.port, loop, latency_ms=0, listing_page_ms=0)
+        proxies[name] = DelayingProxy(moto.port, loop, latency_ms=0)
         settings = models.settings() | {"storage": s3_storage(proxies[name].endpoint, "key", "secret", prefix)}
         servers[name] = site.enter_context(Server(environment, site.home / prefix, settings))
     in_parallel(Server.start, servers.values())
