@@ -39,7 +39,7 @@ def serve_postgresql(tmp_path):
     user = []
     if os.geteuid() == 0:  # PostgreSQL refuses to run as root
         user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
-        tmp_path.parent.chmod(0o711)
+        tmp_path.parent.chmod(tmp_path.parent.stat().st_mode | 0o011)  # a benchmark's folder is directly in /tmp
         shutil.chown(tmp_path, "postgres")
     run(
         [*user, programs / "initdb", "-D", tmp_path / "data", "-A", "trust", "-U", "ragfs", "--wal-segsize=1", "-N"],
