@@ -41,8 +41,7 @@ std::unique_ptr<OpenVikingFinder> OpenVikingFinder::of(const MountConfig& mount,
   Result<Path> location = Path::parse(text);
   Result<Path> mount_path = Path::parse(mount.path);
   if (error || !location || !mount_path) return nullptr;
-  return std::unique_ptr<OpenVikingFinder>(
-      new OpenVikingFinder(mount, cache, *std::move(mount_path), *std::move(location)));
+  return std::make_unique<OpenVikingFinder>(mount, cache, *std::move(mount_path), *std::move(location));
 }
 
 OpenVikingFinder::OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location)

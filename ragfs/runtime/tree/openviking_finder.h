@@ -33,6 +33,7 @@ class OpenVikingFinder {
  public:
   // Returns nullptr if OpenViking cannot use that type of storage, or if the mount's directory is missing.
   static std::unique_ptr<OpenVikingFinder> of(const MountConfig& mount, const CacheConfig& cache);
+  OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location);
 
   // Returns the storage that contains the path of `request`, which must be in the mount. Errors: those of the bucket.
   Result<std::optional<OpenVikingStorage>> find(const Context& ctx, const PathLockRequest& request);
@@ -45,7 +46,6 @@ class OpenVikingFinder {
     Deadline expiry;
   };
 
-  OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location);
   // Returns the directories that may be the root of a storage with the path of `request`, the outermost first.
   std::vector<Path> locations_above(const PathLockRequest& request) const;
   // Remembers each answer for the mount's revalidate_ms, as the cache would.
