@@ -128,7 +128,7 @@ class CommandLine {
     ls->add_option("PATH", ls_.path, "file or directory to list (default: /)");
     ls->add_flag("-l,--long", ls_.long_format, "show the mode, size and modification time");
     ls->set_help_flag("--help", "Print this help message and exit");  // frees -h
-    ls->add_flag("-h,--human", ls_.human, "with -l, print sizes like 1.5 MiB");
+    ls->add_flag("-h,--human", ls_.human, "with -l, print sizes like 1.5 MiB")->needs("--long");
     ls->add_flag("--agent", ls_.agent, "show the .abstract.md of each subdirectory")->excludes("--long");
 
     auto* tree = add_command(app_, "tree", "list a directory recursively",
