@@ -37,8 +37,17 @@ enum class Blocking : uint8_t { allowed, never };
 
 // The result of such a variant after a miss: None, or the exception for a path that is known not to exist.
 inline py::object none_or_not_found(BoundClient& self, const Context& context, std::string_view path, ReadCall call) {
-  if (const auto error = self.client->reader().try_not_found(context, path, call)) throw_error(*error);
+  if (const auto error = self.client->reader().try_not_found(context, path, call)) return exception_object(*error);
   return py::none();
+}
+
+// Returns `convert(value)`, or the exception object of a failure. Only for the methods that bind_files() registers,
+// which raise an exception that their function returns. This takes far less time than a C++ exception, and OpenViking
+// causes errors all the time, because it tests for a file by reading it.
+template <typename T, typename Convert>
+py::object converted_or_exception(const ClientResult<T>& result, const Convert& convert) {
+  if (!result) return exception_object(result.error());
+  return convert(*result);
 }
 
 using ClientClass = py::class_<BoundClient, std::shared_ptr<BoundClient>>;

@@ -1,6 +1,7 @@
 // File methods of RAGFSBindingClient.
 #include <fmt/format.h>
 
+#include <memory>
 #include <utility>
 
 #include "python/bind.h"
@@ -30,8 +31,8 @@ py::object read(BoundClient& self, py::handle path, py::handle offset, py::handl
   // A memory hit keeps the GIL: it finishes before another thread could take it.
   if (const auto hit = self.client->reader().try_read(context, text, start, length)) return bytes_object(hit->view());
   if (kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::read);
-  return bytes_object(
-      value_or_throw(without_gil([&] { return self.client->reader().read(context, text, start, length); })).view());
+  return converted_or_exception(without_gil([&] { return self.client->reader().read(context, text, start, length); }),
+                                [](const Bytes& data) { return bytes_object(data.view()); });
 }
 
 template <Blocking kBlocking>
@@ -41,7 +42,7 @@ py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const auto cached = self.client->reader().try_stat(context, text);
   if (cached) return file_dict(*cached);
   if (kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::stat);
-  return file_dict(value_or_throw(without_gil([&] { return self.client->reader().stat(context, text); })));
+  return converted_or_exception(without_gil([&] { return self.client->reader().stat(context, text); }), file_dict);
 }
 
 py::object write(BoundClient& self, py::handle path, py::handle data, py::handle max_retries, py::handle ctx) {
@@ -157,10 +158,11 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
 }
 
 template <typename Function>
-py::dict mutate(py::handle path, py::handle ctx, const char* success_message, const Function& operation) {
+py::object mutate(py::handle path, py::handle ctx, const char* success_message, const Function& operation) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  value_or_throw(without_gil([&] { return operation(context, text); }));
+  const auto result = without_gil([&] { return operation(context, text); });
+  if (!result) return exception_object(result.error());
   return message_dict(success_message);
 }
 
@@ -245,6 +247,33 @@ void bind_moves(ClientClass& type) {
       arg("src_path"), arg("dst_path"), arg("ctx") = none);
 }
 
+PyObject* call_and_raise(PyObject* function, PyObject* const* arguments, Py_ssize_t count, PyObject* names) {
+  PyObject* const result = PyObject_Vectorcall(function, arguments, static_cast<size_t>(count), names);
+  if (result == nullptr || !PyExceptionInstance_Check(result)) return result;
+  PyErr_SetObject(PyExceptionInstance_Class(result), result);
+  Py_DECREF(result);
+  return nullptr;
+}
+
+// Makes each method that `type` has so far raise the exception that its function returns. pybind11 itself can raise
+// one only by catching a C++ exception.
+void raise_returned_exceptions(ClientClass& type) {
+  const py::dict members(type.attr("__dict__"));  // a copy, because the loop changes the class
+  for (const auto& [name, member] : members) {
+    if (!PyInstanceMethod_Check(member.ptr()) || text_of(name, "name").starts_with("__")) continue;
+    PyObject* const function = PyInstanceMethod_GET_FUNCTION(member.ptr());
+    if (!PyCFunction_Check(function)) continue;
+    // Python never frees a definition. Its name and documentation belong to `function`, which the wrapper keeps alive.
+    auto definition = std::make_unique<PyMethodDef>(*reinterpret_cast<PyCFunctionObject*>(function)->m_ml);
+    definition->ml_meth = reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(&call_and_raise));
+    definition->ml_flags = METH_FASTCALL | METH_KEYWORDS;
+    const auto wrapper = py::reinterpret_steal<py::object>(PyCFunction_New(definition.release(), function));
+    const auto method = py::reinterpret_steal<py::object>(wrapper ? PyInstanceMethod_New(wrapper.ptr()) : nullptr);
+    if (!method) throw py::error_already_set();
+    py::setattr(type, name, method);
+  }
+}
+
 }  // namespace
 
 void bind_files(ClientClass& type) {
@@ -266,6 +295,7 @@ void bind_files(ClientClass& type) {
   bind_moves(type);
   bind_listings(type);
   bind_batches(type);
+  raise_returned_exceptions(type);
 }
 
 }  // namespace ragfs::python

@@ -55,9 +55,10 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   options.descending = descending_of(sort_order, options.sort_by);
   auto cached = self.client->reader().try_list(context, text, options, kMaxInlineEntries);
   if (!cached && kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::read_dir);
-  const std::vector<FileInfo> entries =
-      cached ? *std::move(cached)
-             : value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
+  const ClientResult<std::vector<FileInfo>> listed =
+      cached ? *std::move(cached) : without_gil([&] { return self.client->reader().list(context, text, options); });
+  if (!listed) return exception_object(listed.error());
+  const std::vector<FileInfo>& entries = *listed;
   const CollectorPause pause;  // the garbage collector would scan the new dicts repeatedly
   py::list out(entries.size());
   FileDicts dicts;

@@ -79,7 +79,11 @@ py::object exception_class(const std::string& type) {
   if (type == "GitRestoreWritebackPartialError") module = "openviking.pyagfs.exceptions";
   if (type == "LockAcquisitionError") module = "openviking.storage.errors";
   try {
-    return import_module(module).attr(type.c_str());
+    // Look in sys.modules first, because even the import of a loaded module takes longer than a cache hit.
+    const py::str name(module);
+    PyObject* const loaded = block_if_finalizing([&] { return PyImport_GetModule(name.ptr()); });
+    if (loaded == nullptr && PyErr_Occurred() != nullptr) throw py::error_already_set();
+    return (loaded != nullptr ? py::reinterpret_steal<py::object>(loaded) : import_module(module)).attr(type.c_str());
   } catch (const py::error_already_set&) {
     return py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
   }
@@ -95,11 +99,9 @@ void throw_verbatim(const ClientError& error) {
 }
 
 py::object exception_object(const ClientError& error) {
-  try {
-    throw_error(error);
-  } catch (py::error_already_set& raised) {
-    return raised.value();
-  }
+  py::object exception = call_python(exception_class(error.type), text_object(openviking::unambiguous_text(error)));
+  if (!PyExceptionInstance_Check(exception.ptr())) throw_type_error(error.type + " is not an exception class");
+  return exception;
 }
 
 std::string_view text_of(py::handle object, const char* argument) {

@@ -5,6 +5,9 @@
 #include <cctype>
 #include <initializer_list>
 #include <string_view>
+#include <utility>
+
+#include "ragfs/fs/letter_case.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -13,50 +16,61 @@ using Phrases = std::initializer_list<std::string_view>;
 
 constexpr size_t kStatusDigits = 3;
 
-bool is_same_letter(char in_text, char lower_case) {
-  return static_cast<char>(std::tolower(static_cast<unsigned char>(in_text))) == lower_case;
-}
+// A message that is searched without regard to case. Each error is searched for about 50 phrases, so the message is
+// converted to lower case only once.
+class Message {
+ public:
+  explicit Message(std::string text) : text_(std::move(text)), lower_case_(text_) {
+    for (char& c : lower_case_) c = static_cast<char>(ascii_lower(static_cast<unsigned char>(c)));
+  }
+  std::string_view lower_case() const { return lower_case_; }
+  void replace(size_t at, char punctuation) { text_[at] = lower_case_[at] = punctuation; }
+  void insert(size_t at, char punctuation) {
+    text_.insert(at, 1, punctuation);
+    lower_case_.insert(at, 1, punctuation);
+  }
+  std::string take() && { return std::move(text_); }
+
+ private:
+  std::string text_;
+  std::string lower_case_;
+};
 
 // Replaces the spaces and underscores of `phrase` by hyphens wherever `text` has it. A single word gets a hyphen in its
 // middle.
-void break_phrase(std::string& text, std::string_view phrase) {
-  const auto is_separator = [](char c) { return c == ' ' || c == '_'; };
-  for (size_t from = 0;;) {
-    const auto found = std::ranges::search(text.begin() + static_cast<std::ptrdiff_t>(from), text.end(), phrase.begin(),
-                                           phrase.end(), is_same_letter);
-    if (found.empty()) return;
-    from = static_cast<size_t>(found.begin() - text.begin());
-    if (std::ranges::any_of(phrase, is_separator)) {
-      std::ranges::replace_if(found, is_separator, '-');
-    } else {
-      text.insert(from + phrase.size() / 2, 1, '-');
+void break_phrase(Message& text, std::string_view phrase) {
+  constexpr std::string_view kSeparators = " _";
+  for (size_t at = 0; (at = text.lower_case().find(phrase, at)) != std::string_view::npos;) {
+    size_t separator = phrase.find_first_of(kSeparators);
+    if (separator == std::string_view::npos) text.insert(at + phrase.size() / 2, '-');
+    for (; separator != std::string_view::npos; separator = phrase.find_first_of(kSeparators, separator + 1)) {
+      text.replace(at + separator, '-');
     }
   }
 }
 
-void break_phrases(std::string& text, Phrases phrases) {
+void break_phrases(Message& text, Phrases phrases) {
   for (const std::string_view phrase : phrases) break_phrase(text, phrase);
 }
 
 // Appends an underscore to each number of three digits that ends a word and that `is_misleading` accepts.
-void break_statuses(std::string& text, const auto& is_misleading) {
+void break_statuses(Message& text, const auto& is_misleading) {
   const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
   const auto is_in_word = [&](size_t at) {
-    return at < text.size() && (std::isalnum(static_cast<unsigned char>(text[at])) != 0 || text[at] == '_');
+    const std::string_view all = text.lower_case();
+    return at < all.size() && (std::isalnum(static_cast<unsigned char>(all[at])) != 0 || all[at] == '_');
   };
-  for (size_t at = 0; at + kStatusDigits <= text.size(); ++at) {
-    const std::string_view number = std::string_view(text).substr(at, kStatusDigits);
+  for (size_t at = 0; at + kStatusDigits <= text.lower_case().size(); ++at) {
+    const std::string_view number = text.lower_case().substr(at, kStatusDigits);
     if (!std::ranges::all_of(number, is_digit) || is_in_word(at + kStatusDigits)) continue;
     // OpenViking also recognizes a number that directly follows one of these words.
-    const auto follows = [&](std::string_view word) {
-      return at >= word.size() && std::ranges::equal(text.substr(at - word.size(), word.size()), word, is_same_letter);
-    };
+    const auto follows = [&](std::string_view word) { return text.lower_case().substr(0, at).ends_with(word); };
     const bool is_separate = at == 0 || !is_in_word(at - 1) || follows("status") || follows("code") || follows("http");
-    if (is_separate && is_misleading(number)) text.insert(at + kStatusDigits, 1, '_');
+    if (is_separate && is_misleading(number)) text.insert(at + kStatusDigits, '_');
   }
 }
 
-void break_statuses_among(std::string& text, Phrases statuses) {
+void break_statuses_among(Message& text, Phrases statuses) {
   break_statuses(text, [&](std::string_view number) { return std::ranges::find(statuses, number) != statuses.end(); });
 }
 
@@ -78,7 +92,7 @@ bool is_lasting(const ClientError& error) {
 
 // OpenViking's map_exception() has no rule for AGFSPluginError and RuntimeError, and takes the HTTP status of its reply
 // from their text.
-void break_wrong_causes(std::string& text, const ClientError& error) {
+void break_wrong_causes(Message& text, const ClientError& error) {
   using enum ErrorCode;
   for (const ErrorCode code :
        {not_a_directory, is_a_directory, directory_not_empty, permission_denied, already_exists, invalid_operation}) {
@@ -90,7 +104,7 @@ void break_wrong_causes(std::string& text, const ClientError& error) {
 
 // OpenViking applies its rules for the errors of a model's API to all errors. They decide whether a job is repeated,
 // whether its circuit breaker opens, and the HTTP status for a RuntimeError.
-void break_model_errors(std::string& text, const ClientError& error) {
+void break_model_errors(Message& text, const ClientError& error) {
   break_phrases(text, {"payload too large", "request entity too large", "content too large", "contextwindowexceeded",
                        "context_length_exceeded", "context window exceeded", "maximum context length",
                        "exceed max message tokens", "max input tokens", "too many input tokens", "input length exceeds",
@@ -121,16 +135,19 @@ void break_model_errors(std::string& text, const ClientError& error) {
 }  // namespace
 
 std::string unambiguous_text(const ClientError& error) {
-  std::string text = error.message;
+  Message text(error.message);
   if (!reports_absence(error)) break_phrases(text, {"not found", "not_found", "no such file", "does not exist"});
   break_phrases(text, {"invalid uri", "invalid viking"});
   if (error.type == "AGFSPluginError" || error.type == "RuntimeError") break_wrong_causes(text, error);
   break_model_errors(text, error);
-  return text;
+  return std::move(text).take();
 }
 
 ClientError as_mkdir_error(ClientError error) {
-  if (error.type != "AGFSAlreadyExistsError") break_phrases(error.message, {"exist", "already"});
+  if (error.type == "AGFSAlreadyExistsError") return error;
+  Message text(std::move(error.message));
+  break_phrases(text, {"exist", "already"});
+  error.message = std::move(text).take();
   return error;
 }
 

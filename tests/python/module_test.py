@@ -41,6 +41,10 @@ def test_outside_changes_of_a_local_directory_are_seen_by_the_next_call():
     run_script("local_changes.py", config=EMBEDDED)
 
 
+def test_errors_of_file_methods_are_ordinary_exceptions():
+    run_script("raised_errors.py", config=EMBEDDED)
+
+
 def test_oracle_without_cache(tmp_path):
     compare(tmp_path)
 
