@@ -117,6 +117,7 @@ PathView PathView::relative_to(PathView ancestor) const noexcept {
 }
 
 Result<Path> Path::parse(std::string_view raw) {
+  if (PathView::is_normal(raw)) return Path(PathView::from_normal(raw));  // the usual case needs only one copy
   std::string text;
   text.reserve(raw.size() + 1);
   size_t pos = 0;

@@ -3,7 +3,9 @@
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
+#include <algorithm>
 #include <array>
+#include <initializer_list>
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
@@ -45,20 +47,31 @@ std::string safe_name(std::string_view name) {
   }
   const size_t first = safe.find_first_not_of("._");
   if (first == std::string::npos) return "path";
-  safe = safe.substr(first, safe.find_last_not_of("._") - first + 1);
-  return safe.substr(0, kMaxSafeName);
+  safe.resize(std::min(safe.find_last_not_of("._") + 1, first + kMaxSafeName));
+  safe.erase(0, first);
+  return safe;
+}
+
+// Each lock computes these names for all its ancestors, twice. fmt::format() would take as long as the digest.
+std::string concatenate(std::initializer_list<std::string_view> parts) {
+  size_t size = 0;
+  for (const std::string_view part : parts) size += part.size();
+  std::string text;
+  text.reserve(size);
+  for (const std::string_view part : parts) text += part;
+  return text;
 }
 
 }  // namespace
 
 std::string directory_lock_path(std::string_view dir) {
-  return dir == "/" ? fmt::format("/{}", kDirectoryLock) : fmt::format("{}/{}", dir, kDirectoryLock);
+  return concatenate({dir, dir == "/" ? "" : "/", kDirectoryLock});
 }
 
 std::string sidecar_lock_path(std::string_view path) {
   const size_t slash = path.rfind('/');
-  return fmt::format("{}/{}{}.{}", path.substr(0, slash), kSidecarPrefix, safe_name(path.substr(slash + 1)),
-                     sha1_prefix(path));
+  return concatenate(
+      {path.substr(0, slash), "/", kSidecarPrefix, safe_name(path.substr(slash + 1)), ".", sha1_prefix(path)});
 }
 
 std::string lock_set_file_path(std::string_view path, bool is_dir) {
