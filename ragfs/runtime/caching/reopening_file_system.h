@@ -67,7 +67,7 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
     if (!may_hit(operation) || root_ != nullptr || is_inherited_.load(std::memory_order_acquire)) prepare(operation);
     const Pin parts = parts_.pin();
     auto result = call(*parts->file_system);
-    if (operation == Operation::write || operation == Operation::remove) handle_own_events(*parts);
+    if (is_often_followed_by_read(operation)) handle_own_events(*parts);
     return result;
   }
   auto try_forward(Operation, const auto& call) {
@@ -80,6 +80,11 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
     return operation == Operation::read || operation == Operation::read_dir || operation == Operation::stat ||
            operation == Operation::exists || operation == Operation::read_dirs_below || operation == Operation::tree ||
            operation == Operation::glob || operation == Operation::grep;
+  }
+  // A caller handles the inotify events of these mutations itself, so that its next read does not wait for the watcher.
+  static constexpr bool is_often_followed_by_read(Operation operation) {
+    return operation == Operation::write || operation == Operation::remove || operation == Operation::copy ||
+           operation == Operation::rename;
   }
   void prepare(Operation operation);
   static void handle_own_events(const ReopenableParts& parts);
