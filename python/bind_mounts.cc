@@ -69,17 +69,22 @@ OperationSnapshot snapshot_of(const MountOperations& stats, Operation operation)
 }
 
 py::dict stats_dict(const MountOperations& stats) {
+  const py::str count_key("count");
+  const py::str total_key("total_time_us");
+  const py::str min_key("min_time_us");
+  const py::str max_key("max_time_us");
+  const py::str average_key("avg_time_us");
   py::dict operations;
   for (const ReportedOperation& reported : kReportedOperations) {
     const OperationSnapshot sum = snapshot_of(stats, reported.operation);
     py::dict item;
-    item["count"] = sum.count;
-    item["total_time_us"] = sum.total_ns / kNsPerUs;
+    item[count_key] = sum.count;
+    item[total_key] = sum.total_ns / kNsPerUs;
     // Upstream gives UINT64_MAX only for an operation that was never called, which OpenViking does not display. Our
     // batches and most cache hits are counted but not timed, so an operation with calls may have no minimum yet.
-    item["min_time_us"] = sum.count == 0 ? UINT64_MAX : std::min(sum.min_ns, sum.max_ns) / kNsPerUs;
-    item["max_time_us"] = sum.max_ns / kNsPerUs;
-    item["avg_time_us"] =
+    item[min_key] = sum.count == 0 ? UINT64_MAX : std::min(sum.min_ns, sum.max_ns) / kNsPerUs;
+    item[max_key] = sum.max_ns / kNsPerUs;
+    item[average_key] =
         sum.count == 0 ? 0.0 : static_cast<double>(sum.total_ns) / static_cast<double>(kNsPerUs * sum.count);
     operations[reported.name] = item;
   }

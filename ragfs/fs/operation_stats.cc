@@ -80,8 +80,8 @@ OperationSnapshot OperationStats::snapshot(Operation operation) const {
   result.timed = latencies.timed.load(std::memory_order_relaxed);
   result.min_ns = latencies.min_ns.load(std::memory_order_relaxed);
   result.max_ns = latencies.max_ns.load(std::memory_order_relaxed);
-  for (size_t i = 0; i < kLatencyBuckets; ++i) result.buckets[i] = latencies.buckets[i].load(std::memory_order_relaxed);
   if (result.timed == 0) return result;
+  for (size_t i = 0; i < kLatencyBuckets; ++i) result.buckets[i] = latencies.buckets[i].load(std::memory_order_relaxed);
   const uint64_t timed_total_ns = latencies.total_ns.load(std::memory_order_relaxed);
   result.avg_ns = timed_total_ns / result.timed;
   result.total_ns = is_sampled(operation) ? result.avg_ns * result.count : timed_total_ns;
@@ -90,6 +90,7 @@ OperationSnapshot OperationStats::snapshot(Operation operation) const {
 
 std::vector<OperationSnapshot> OperationStats::snapshot() const {
   std::vector<OperationSnapshot> all;
+  all.reserve(kOperationCount);
   for (size_t i = 0; i < kOperationCount; ++i) all.push_back(snapshot(static_cast<Operation>(i)));
   return all;
 }
