@@ -12,6 +12,7 @@ import random
 import shutil
 import statistics
 import tempfile
+import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
@@ -32,6 +33,7 @@ from paired import Samples, print_targets, progress
 Rows = dict[str, dict[str, Any]]
 
 LARGE_TREE, QUICK_S3_TREE = 20_000, 500
+SETTLE_S = 2.1  # RAGFS reads a younger file twice, so the first rows would otherwise depend on --only
 REPEATS = {"disk": 30, "s3": 1}
 # Each key is the lowest ratio of the rows that match its pattern.
 KEYS = {
@@ -116,6 +118,7 @@ def measure_disk(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
             for directory in directories_of_trees(scenarios):
                 calls_scenarios.write_directory(resources / directory)
         sites[name] = SiteProcess(module, work / name, REPEATS["disk"], None)
+    time.sleep(SETTLE_S)
     rows = measure_all("disk", scenarios, sites, rounds, {})
     with ThreadPoolExecutor(32) as pool:  # one thread can take minutes, if each removal waits for a discard
         list(pool.map(shutil.rmtree, list(work.glob(f"*/viking/{RESOURCES}/tree*/*"))))
