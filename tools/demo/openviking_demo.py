@@ -32,7 +32,8 @@ def start_moto(site: Site) -> Service:
     if python is None:
         raise Failure("moto is missing; run scripts/install_test_tools.sh moto")
     port = site.port()
-    moto = Service(site, "moto", port, [python, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]).ready()
+    command = [python, "-I", ROOT / "tests/harness/serial_moto.py", "-H", "127.0.0.1", "-p", str(port)]
+    moto = Service(site, "moto", port, command).ready()
     put(moto, "", b"")
     return moto
 
