@@ -143,7 +143,7 @@ class _Queue:
     async def _read(self, client: RAGFSBindingClient, control: str, kwargs: dict[str, Any]) -> bytes:
         path = f"{self.path}/{control}"
         if control == "size":
-            return await asyncio.to_thread(client.read, path, **kwargs)
+            return b"%d" % (int(await asyncio.to_thread(client.read, path, **kwargs)) + len(self.taken))
 
         def take() -> None:  # if the caller is cancelled meanwhile, the next dequeue gets the message
             if (message := client.read(path, **kwargs)) != _EMPTY[control]:
@@ -221,6 +221,8 @@ def run(
     path, _, control = args[0].rpartition("/")
     queues = _process.queues.setdefault(client, {})
     if name == "write":
+        if control == "clear" and path in queues:
+            queues[path].taken.clear()
         return _enqueue(queues[path], args[-1], call) if control == "enqueue" and path in queues else None
     # A worker that runs one job at a time polls the size instead, and has no pause between its jobs. Other code also
     # reads the size, and must not wait. Python names a thread after its function.

@@ -195,6 +195,12 @@ async def a_cancelled_dequeue_loses_no_message():
         await cancel(reading)
         assert json.loads(await dequeue())["data"] == "during the read"
 
+    queue = _queues._process.queues[client]["/queue/cancelled"]
+    queue.taken.append(b"left by a cancelled dequeue")
+    assert await queue.poll(client, "size", {}) == b"1"  # as a serial worker asks
+    await agfs.write("/queue/cancelled/clear", b"")
+    assert await dequeue() == b"{}"
+
 
 async def all_waits_of_a_round_share_one_second():
     """Otherwise, a steady stream of jobs would keep a worker from seeing its stop event."""
