@@ -1,4 +1,4 @@
-"""With --root or a YAML file, every interface respects the locks of OpenViking's module, at, below and above its storage."""
+"""With --root or a YAML file, every interface respects OpenViking's locks, at, below and above its storage."""
 
 import json
 import os
@@ -111,6 +111,20 @@ def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
     ragfs("-c", config, "rm", "-r", "/data/ov/a/d")
     assert wait_until(lambda: peer.read("/local/a/file") == b"new")
     assert [entry["name"] for entry in peer.ls("/local/a")] == ["file"]
+
+
+def test_an_encrypted_mount_is_openvikings_only_with_its_account(store, outer, tmp_path, monkeypatch):
+    plugin, parameters = store.mount
+    if plugin == "localfs":
+        mount = local_mount(parameters["local_dir"], "/m")
+    else:
+        mount = s3_mount(parameters["endpoint"], "/m", prefix="viking")
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    config = write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount], encryption={"root_key_env": "ROOT_KEY"}))
+    ragfs("-c", config, "write", "/m/file", "text")
+    assert ragfs_json("-c", config, "locks")["provider"] == "memory"
+    ragfs("-c", config, "mkdir", "/m/default")
+    assert ragfs_json("-c", config, "locks")["provider"] == "filesystem"
 
 
 def test_an_import_inside_resources_with_access_rules_needs_the_confirmation(store, outer, tmp_path):

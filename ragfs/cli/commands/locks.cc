@@ -125,7 +125,7 @@ Result<bool> add_openviking_locks(Session& session, const Config& config, PathVi
   for (const MountConfig& mount : config.mounts) {
     RAGFS_ASSIGN_OR_RETURN(const Path root, Path::parse(mount.path));
     const PathView top = root.view().is_within(path) ? root.view() : path;
-    const auto finder = top.is_within(root) ? OpenVikingFinder::of(mount, config.cache) : nullptr;
+    const auto finder = top.is_within(root) ? OpenVikingFinder::of(mount, config) : nullptr;
     if (finder == nullptr) continue;
     RAGFS_ASSIGN_OR_RETURN(const auto storage, finder->find(session.context(), {top, PathLockKind::subtree}));
     if (!storage) continue;

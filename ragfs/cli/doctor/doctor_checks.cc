@@ -246,9 +246,10 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
     if (!describe) continue;
     const Result<std::string> text = describe({.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
     if (text && text->empty()) continue;
-    const std::string subject = "conditions of " + mounted.path;
-    findings.push_back(text ? Finding{subject, *text}
-                            : Finding::warning(subject, "not tested: " + text.error().message));
+    Finding finding{"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message};
+    // Read-only credentials cannot test the conditions, and do not need them.
+    finding.is_warning = !text && text.error().code != ErrorCode::permission_denied;
+    findings.push_back(std::move(finding));
   }
 }
 

@@ -15,12 +15,14 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxKnownDirectories = 4096;
+constexpr std::string_view kDefaultAccount = "default";
 
-Result<std::optional<Path>> find_on_disk(const std::vector<Path>& dirs) {
+Result<std::optional<Path>> find_on_disk(const std::vector<Path>& dirs, bool needs_account) {
   for (const Path& dir : dirs) {
     struct stat status = {};
-    const std::filesystem::path guard = std::filesystem::path(dir.text()) / kStorageGuardName;
-    if (::stat(guard.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return dir;
+    const std::filesystem::path top(dir.text());
+    if (::stat((top / kStorageGuardName).c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
+    if (!needs_account || ::stat((top / kDefaultAccount).c_str(), &status) == 0) return dir;
   }
   return std::nullopt;
 }
@@ -31,9 +33,20 @@ bool means_no_guard(const Error& error) {
          error.code == ErrorCode::permission_denied;
 }
 
+// `guard` is the result of reading the guard file of `dir`.
+Result<bool> is_storage_in_bucket(const Context& ctx, Backend& bucket, PathView dir, const Result<Bytes>& guard,
+                                  bool needs_account) {
+  if (!guard && !means_no_guard(guard.error())) return std::unexpected(guard.error());
+  if (!guard || !needs_account) return guard.has_value();
+  RAGFS_ASSIGN_OR_RETURN(const Path account, Path::join(dir, kDefaultAccount));
+  const auto status = bucket.stat(ctx, account);
+  if (!status && !means_no_guard(status.error())) return std::unexpected(status.error());
+  return status.has_value();
+}
+
 }  // namespace
 
-std::unique_ptr<OpenVikingFinder> OpenVikingFinder::of(const MountConfig& mount, const CacheConfig& cache) {
+std::unique_ptr<OpenVikingFinder> OpenVikingFinder::of(MountConfig mount, const Config& config) {
   if (!mount.has_local_dir() && mount.s3.bucket.empty()) return nullptr;
   std::error_code error;
   const std::string text =
@@ -41,7 +54,9 @@ std::unique_ptr<OpenVikingFinder> OpenVikingFinder::of(const MountConfig& mount,
   Result<Path> location = Path::parse(text);
   Result<Path> mount_path = Path::parse(mount.path);
   if (error || !location || !mount_path) return nullptr;
-  return std::make_unique<OpenVikingFinder>(mount, cache, *std::move(mount_path), *std::move(location));
+  mount.encrypted = mount.encrypted && config.encryption.given();
+  return std::make_unique<OpenVikingFinder>(std::move(mount), config.cache, *std::move(mount_path),
+                                            *std::move(location));
 }
 
 OpenVikingFinder::OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location)
@@ -53,7 +68,7 @@ OpenVikingFinder::OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mo
 Result<std::optional<OpenVikingStorage>> OpenVikingFinder::find(const Context& ctx, const PathLockRequest& request) {
   const std::vector<Path> dirs = locations_above(request);
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Path> location,
-                         mount_.has_local_dir() ? find_on_disk(dirs) : find_in_bucket(ctx, dirs));
+                         mount_.has_local_dir() ? find_on_disk(dirs, mount_.encrypted) : find_in_bucket(ctx, dirs));
   if (!location) return std::nullopt;
   OpenVikingStorage storage{*location, mount_path_, Path(PathView::from_normal(kOpenVikingMountPath))};
   if (location_.view().is_within(*location)) {
@@ -97,7 +112,7 @@ Result<std::optional<Path>> OpenVikingFinder::find_in_bucket(const Context& ctx,
       const auto known = known_.find(dir);
       if (known == known_.end() || known->second.expiry.expired()) {
         if (Result<Path> guard = Path::join(dir, kStorageGuardName)) guards.push_back(*std::move(guard));
-      } else if (known->second.has_guard) {
+      } else if (known->second.is_storage) {
         storage = dir;
         break;
       }
@@ -108,13 +123,14 @@ Result<std::optional<Path>> OpenVikingFinder::find_in_bucket(const Context& ctx,
   const Context unconfined{.deadline = ctx.deadline, .cancellation = ctx.cancellation};
   const std::vector<PathView> paths(guards.begin(), guards.end());
   const std::vector<Result<Bytes>> contents = bucket->read_many(unconfined, paths);
-  const MutexLock lock(mutex_);
-  if (known_.size() > kMaxKnownDirectories) known_.clear();
   for (size_t i = paths.size(); i-- > 0;) {
-    if (!contents[i] && !means_no_guard(contents[i].error())) return std::unexpected(contents[i].error());
     const Path dir(paths[i].parent());
-    known_[dir] = {contents[i].has_value(), Deadline::in_ms(mount_.revalidate_ms)};
-    if (contents[i]) storage = dir;
+    RAGFS_ASSIGN_OR_RETURN(const bool is_storage,
+                           is_storage_in_bucket(unconfined, *bucket, dir, contents[i], mount_.encrypted));
+    if (is_storage) storage = dir;
+    const MutexLock lock(mutex_);
+    if (known_.size() > kMaxKnownDirectories) known_.clear();
+    known_[dir] = {is_storage, Deadline::in_ms(mount_.revalidate_ms)};
   }
   return storage;
 }

@@ -2,9 +2,10 @@
 //
 // OpenViking keeps the guard file backend_meta.json in the root of its storage, which it mounts at /local. If several
 // directories above a path have that file, the outermost one counts, because a user may have uploaded the others.
-// In a bucket, each directory costs a request, so the search ends with the mount's top-level directories.
-// A "location" is an absolute path of the host, or a path from the root of the bucket.
-// Thread safety: all methods may be called from any thread.
+// Every encrypted mount of ours has a guard file too. For such a mount, the file counts only beside the directory of
+// the account `default`, which OpenViking creates at its first start. In a bucket, each directory costs a request, so
+// the search ends with the mount's top-level directories. A "location" is an absolute path of the host, or a path from
+// the root of the bucket. Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <map>
@@ -32,7 +33,7 @@ struct OpenVikingStorage {
 class OpenVikingFinder {
  public:
   // Returns nullptr if OpenViking cannot use that type of storage, or if the mount's directory is missing.
-  static std::unique_ptr<OpenVikingFinder> of(const MountConfig& mount, const CacheConfig& cache);
+  static std::unique_ptr<OpenVikingFinder> of(MountConfig mount, const Config& config);
   OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location);
 
   // Returns the storage that contains the path of `request`, which must be in the mount. Errors: those of the bucket.
@@ -42,7 +43,7 @@ class OpenVikingFinder {
 
  private:
   struct KnownDirectory {
-    bool has_guard = false;
+    bool is_storage = false;
     Deadline expiry;
   };
 
@@ -52,7 +53,7 @@ class OpenVikingFinder {
   Result<std::optional<Path>> find_in_bucket(const Context& ctx, const std::vector<Path>& dirs);
   Result<std::shared_ptr<Backend>> open_bucket();
 
-  const MountConfig mount_;
+  const MountConfig mount_;  // `encrypted` is set only if there is a key
   const CacheConfig cache_;
   const Path mount_path_;
   const Path location_;  // of the mount's root

@@ -71,7 +71,7 @@ std::shared_ptr<OpenVikingLocks::KnownMount> OpenVikingLocks::known(const Mount&
   const auto added = std::make_shared<KnownMount>();
   added->files = mount.file_system;
   for (const MountConfig& config : instance_.mount_configs()) {
-    if (Path::parse(config.path) == mount.path) added->finder = OpenVikingFinder::of(config, instance_.config().cache);
+    if (Path::parse(config.path) == mount.path) added->finder = OpenVikingFinder::of(config, instance_.config());
   }
   std::vector<std::shared_ptr<KnownMount>> outdated;  // closed after the mutex is released
   const MutexLock lock(mutex_);
