@@ -199,7 +199,7 @@ async def a_cancelled_dequeue_loses_no_message():
     queue.taken.append(b"left by a cancelled dequeue")
     assert await queue.poll(client, "size", {}) == b"1"  # as a serial worker asks
     await agfs.write("/queue/cancelled/clear", b"")
-    assert await dequeue() == b"{}"
+    assert not queue.taken
 
 
 async def all_waits_of_a_round_share_one_second():
