@@ -336,6 +336,10 @@ def test_mirror(volume, role):
     for start in range(2):
         with mirrored.Process() as process:
             process.mount(primary, backup)
+            # As in OpenViking, an account has more than temporary data. Otherwise only a comparison would copy its
+            # empty directory.
+            for account in ("default", "acme"):
+                process("store", f"/local/{account}/profile.md", b"text")
             process("mutate", seed + start, ROUNDS)
             process.wait_until_healthy()
             process.stop()
