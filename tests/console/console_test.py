@@ -461,6 +461,17 @@ def test_login_and_status_view(redis, tmp_path):
         assert browser.errors() == []
 
 
+def test_hot_paths_rank_the_files_that_are_read_often(tmp_path):
+    once, often = [f"once/{n}" for n in range(1000)], ["first", "second"]
+    write_files(tmp_path, dict.fromkeys([*once, *often], "text"))
+    with Server(mounts=[local_mount(tmp_path, "/")], default_mounts=False) as server, chromium() as browser:
+        for name in [*once, *100 * ["first"], *50 * ["second"]]:
+            server.succeed("GET", f"/api/v1/files?path=/{name}")
+        browser.driver.get(f"{server.url}/#/status")
+        browser.see("#hot-paths", "/first")
+        assert browser.texts("#hot-paths a")[:2] == ["/first", "/second"]
+
+
 def test_only_browsers_get_the_page():
     with Server() as server:
         for accept in (None, "*/*", "application/json", "application/json, text/html"):
