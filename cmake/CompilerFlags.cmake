@@ -40,10 +40,13 @@ if(RAGFS_BUILD_FUZZERS)
 endif()
 
 # ccache needs the sloppiness to accept precompiled headers. CCACHE_DISABLE=1 in the environment turns it off.
+# The depend mode compares the bytes of each header. The default mode ignores comments, so it can return a precompiled
+# header whose checksums are those of an older text, and GCC then includes a `#pragma once` header a second time.
+# The namespace keeps out the entries that builds in the default mode have stored.
 find_program(RAGFS_CCACHE ccache NO_CACHE)
 if(RAGFS_CCACHE AND PROJECT_IS_TOP_LEVEL AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
-      CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} ${RAGFS_CCACHE})
+      CCACHE_DEPEND=1 CCACHE_NAMESPACE=ragfs CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} ${RAGFS_CCACHE})
   # With relative paths in the commands and in __FILE__, several checkouts share their cached objects.
   add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
   add_compile_options("$<$<CXX_COMPILER_ID:Clang>:SHELL:-Xclang -fno-pch-timestamp>")
