@@ -8,6 +8,8 @@ include_directories(${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR} ${PROJEC
 
 # Programs use -fPIC too, so that they can share precompiled headers with the libraries.
 add_compile_options(-fPIC -Wall -Wextra -Wno-missing-field-initializers)
+# With -fPIC alone, GCC inlines no function that another library could replace at run time.
+add_compile_options($<$<CONFIG:Release>:-fno-semantic-interposition>)
 # Keep frame pointers except in Release, where they cost 3 % of the hit throughput.
 add_compile_options($<$<NOT:$<CONFIG:Release>>:-fno-omit-frame-pointer>)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")

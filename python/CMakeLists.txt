@@ -21,6 +21,8 @@ ragfs_embed_text(ragfs_python python/version_check.py python/version_check.h rag
 # The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
 ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)
 target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openviking_privacy)
+# The module exports no symbol of our libraries, so their calls are direct, and the import has fewer to resolve.
+target_link_options(ragfs_python PRIVATE -Wl,--exclude-libs,ALL)
 ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
 # The package ragfs_asyncio is copied next to the module, so that both can be imported from the build directory.
