@@ -46,6 +46,7 @@ THROWS = {
 SLEEPS = {
     "ragfs/base/sleep.h": "defines the sleeps",
     "plugins/host/main.cc": "backoff after a failed poll()",
+    "ragfs/backends/local/deferred_closer.cc": "collects the files of a burst without being woken for each",
     "ragfs/backends/local/directory_editor.cc": "nothing reports the last close of a removed file",
     "ragfs/backends/local/entry_lock.cc": "the kernel has no timed wait for a file lock",
     "ragfs/backends/local/name_lock.cc": "the kernel has no timed wait for a file lock",

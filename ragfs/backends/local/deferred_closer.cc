@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/sleep.h"
+
 namespace ragfs {
 
 // The queued files may take at most about half of the free space, and the disk must not be nearly full. A program that
@@ -18,12 +20,15 @@ bool DeferredCloser::has_spare_space(const UnlinkedFile& file) const {
 
 void DeferredCloser::close(UnlinkedFile file) {
   if (!is_enabled_ || !has_spare_space(file)) return;
+  bool is_draining = false;
   {
     const ForkSafeLock lock(mutex_);
+    is_draining = is_draining_;
     if (queue_.size() == kMaxQueuedFiles) return;
     queue_.push_back(std::move(file));
   }
   has_deferred_ = true;
+  if (is_draining && pool_.threads() > 0) return;  // a child of fork() inherits the flag, but not the thread
   if (!pool_.wake()) close_queued();
 }
 
@@ -31,6 +36,19 @@ bool DeferredCloser::stop() {
   if (!is_enabled_.exchange(false)) return false;
   pool_.stop();
   return has_deferred_;
+}
+
+void DeferredCloser::drain() {
+  constexpr int64_t kPauseMs = 1;
+  const auto has_files = [this] {
+    const ForkSafeLock lock(mutex_);
+    is_draining_ = !queue_.empty();
+    return is_draining_;
+  };
+  while (has_files()) {
+    close_queued();
+    sleep_until(Deadline::in_ms(kPauseMs));
+  }
 }
 
 void DeferredCloser::close_queued() {

@@ -38,13 +38,16 @@ class DeferredCloser {
  private:
   bool has_spare_space(const UnlinkedFile& file) const;
   void close_queued();
+  // Closes files until none has arrived for a moment, because waking this thread takes about as long as a quick close.
+  void drain();
 
   PosixFiles& files_;
   std::atomic<bool> is_enabled_;
   std::atomic<bool> has_deferred_{false};
   Mutex mutex_;
   std::deque<UnlinkedFile> queue_ RAGFS_GUARDED_BY(mutex_);
-  ThreadPool pool_{{.name = "ragfs-close", .idle_ms = 1'000}, [this] { close_queued(); }};
+  bool is_draining_ RAGFS_GUARDED_BY(mutex_) = false;
+  ThreadPool pool_{{.name = "ragfs-close", .idle_ms = 1'000}, [this] { drain(); }};
 };
 
 }  // namespace ragfs
