@@ -7,7 +7,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kBinaryProbeBytes = size_t{64} << 10;
-constexpr size_t kPieceBytes = size_t{16} << 10;
+constexpr size_t kPieceBytes = size_t{64} << 10;
 constexpr std::string_view kLineTooLong = "a line is longer than 64 MiB; exclude this file from the search";
 constexpr std::string_view kContextTooLarge = "the context of the matches exceeds 128 MiB; request fewer context lines";
 
