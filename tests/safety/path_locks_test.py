@@ -47,6 +47,23 @@ def test_upstream_is_excluded_in_both_directions(store, config):
     check_counter([ours, upstream])
 
 
+@pytest.mark.parametrize("store", ["localfs"], indirect=True)
+def test_blocked_write_creates_no_lock_file_in_the_holders_tree(store):
+    """Even a short-lived file would make a lock fail that the holder takes inside its tree."""
+    holder, writer = store.start(config=EMBEDDED), store.start(config=EMBEDDED)
+    writer.write(f"{D}/f", b"old")
+    directory = store.root / D.removeprefix("/local/")
+    for _ in range(10):
+        lease = holder.acquire(D, "tree")
+        locked_ns = directory.stat().st_mtime_ns
+        time.sleep(0.011)  # longer than a tick of the file system's clock
+        with raises_conflict():
+            writer.write(f"{D}/f", b"refused")
+        assert directory.stat().st_mtime_ns == locked_ns
+        holder.release(lease)
+        writer.write(f"{D}/f", b"new")
+
+
 def test_second_process_of_an_exclusive_cache_uses_locks(store):
     first, second = store.start(config=EMBEDDED), store.start(config=EMBEDDED)
     lease = first.acquire(D, "tree")

@@ -48,7 +48,7 @@ class DirectoryWatcher::Impl {
   }
 
   Progress catch_up(int64_t timeout_ms) {
-    if (is_watching_ && !is_idle() && !skip_helper_events()) {
+    if (is_watching_ && !is_idle() && !try_skip_helper_events()) {
       const Deadline deadline = Deadline::in_ms(timeout_ms);
       const uint64_t request = ++requests_;
       ::eventfd_write(wakeup_.get(), 1);
@@ -65,7 +65,7 @@ class DirectoryWatcher::Impl {
 
   Progress try_catch_up() {
     if (!is_overdue_) return catch_up(kTryCatchUpMs);
-    if (is_watching_ && !is_idle() && !skip_helper_events()) return Progress::behind;
+    if (is_watching_ && !is_idle() && !try_skip_helper_events()) return Progress::behind;
     return is_watching_ ? Progress::current : Progress::unwatched;
   }
 
@@ -81,6 +81,11 @@ class DirectoryWatcher::Impl {
     } catch (const std::bad_alloc&) {
       has_lost_events_ = true;  // the caller's mutation has succeeded, so it must not fail
     }
+  }
+
+  bool is_free_of_lock_files(PathView path) {
+    const Turn turn = try_take_turn();
+    return turn != nullptr && skip_helper_events() && tree_->is_free_of_lock_files(path);
   }
 
   bool is_watching() const { return is_watching_; }
@@ -138,15 +143,20 @@ class DirectoryWatcher::Impl {
 
   bool has_complete_tree() const { return tree_ != nullptr && tree_->is_complete() && !has_lost_events_; }
 
-  // Returns true if that has finished all events.
+  // Needs a Turn. Returns true if no event is left to read.
   bool skip_helper_events() {
-    const Turn turn = try_take_turn();
-    if (turn == nullptr || !has_complete_tree()) return false;
+    if (!has_complete_tree()) return false;
     has_had_events_ = true;
     is_handling_ = true;
     const bool is_done = tree_->skip_helper_events();
     is_handling_ = tree_->has_kept_events();
-    return is_done && !has_due_changes();
+    return is_done;
+  }
+
+  // Returns true if that has finished all events.
+  bool try_skip_helper_events() {
+    const Turn turn = try_take_turn();
+    return turn != nullptr && skip_helper_events() && !has_due_changes();
   }
 
   uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
@@ -389,6 +399,8 @@ DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { retu
 DirectoryWatcher::Progress DirectoryWatcher::try_catch_up() { return impl_->try_catch_up(); }
 
 void DirectoryWatcher::handle_own_events() { impl_->handle_own_events(); }
+
+bool DirectoryWatcher::is_free_of_lock_files(PathView path) { return impl_->is_free_of_lock_files(path); }
 
 bool DirectoryWatcher::is_watching() const { return impl_->is_watching(); }
 

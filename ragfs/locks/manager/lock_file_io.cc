@@ -143,6 +143,13 @@ std::optional<std::optional<FileKind>> LockFileIo::last_known_kind(std::string_v
   return cache != nullptr ? cache->last_known_kind(location->within()) : std::nullopt;
 }
 
+std::string_view LockFileIo::skip_free_directories(std::string_view path) const {
+  const auto location = locate(path);
+  const auto* const local = location ? dynamic_cast<const LocalLockStorage*>(location->backend.get()) : nullptr;
+  if (local == nullptr || !local->is_free_of_lock_files(location->within())) return path;
+  return path.substr(0, location->mount.path.text().size());
+}
+
 void LockFileIo::forget_token(const std::string& file) const {
   const auto location = locate(file);
   if (const auto cache = location ? location->cache() : nullptr) cache->forget_token(location->within());

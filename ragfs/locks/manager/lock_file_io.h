@@ -109,6 +109,9 @@ class LockFileIo {
   // which kind `path` last had. They return false or nothing if the mount has no such cache.
   bool is_new(std::string_view file) const;
   std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
+  // Returns the mount point above `path` if a local mount's watcher shows no lock file between the two, and otherwise
+  // `path`. Only a search on which exclusion does not depend may start at the result.
+  std::string_view skip_free_directories(std::string_view path) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
   // These two methods tell whether `path` is a directory in an object store, and return false if in doubt.

@@ -197,14 +197,17 @@ LockOutcome LockSearch::find_at_or_above(std::span<const LockTarget> targets, co
   std::map<std::string_view, size_t> first_candidates;
   std::set<std::string_view> skipped;
   for (const LockTarget& target : targets) {
-    for (std::string_view at = target.path;
-         at != query.outer_path && first_candidates.emplace(at, candidates.size()).second; at = parent_of_locked(at)) {
+    const std::string_view start =
+        query.source == LockSource::storage ? target.path : io_.skip_free_directories(target.path);
+    for (std::string_view at = start; at != query.outer_path && first_candidates.emplace(at, candidates.size()).second;
+         at = parent_of_locked(at)) {
       // A directory can have a lock file inside it, and another beside it (the sidecar). The holder of the directory's
       // lock creates the sidecar before removing the directory. So read the inner file first: if that is already gone,
       // the sidecar exists, and the lock is not missed.
       candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
       if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
     }
+    if (start != target.path) continue;
     for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
       own.trees_only = false;
     }
