@@ -11,6 +11,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/encryption/gated_file_system.h"
+#include "ragfs/encryption/header_check.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/names.h"
@@ -228,16 +229,7 @@ Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path,
 
 Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored,
                                           bool may_block) const {
-  if (has_damaged_magic(stored.view())) {
-    return fail(ErrorCode::invalid_data, fmt::format("{}: the header of the encrypted file is corrupt", path.text()));
-  }
-  // Both RAGFS and upstream seal even an empty file, so neither of them has stored this.
-  if (has_erased_header(stored.view())) {
-    return fail(ErrorCode::invalid_data,
-                fmt::format("{}: the stored file was emptied or zeroed, and has lost its encryption header; restore it "
-                            "from a backup, write it again, or remove it",
-                            path.text()));
-  }
+  RAGFS_RETURN_IF_ERROR(check_header(path, stored.view()));
   // The file predates encryption, or another program has stored it. Upstream RAGFS also returns such files unchanged.
   if (!is_sealed(stored.view())) return stored;
   // The file may have been written through another mount, or by upstream RAGFS with the caller's account.
@@ -528,6 +520,7 @@ FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView fr
 Result<WriteResult> EncryptedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   RAGFS_RETURN_IF_ERROR(check_not_guard(to));
   if (!uses_same_key(from, to)) return FileSystem::copy(ctx, from, to);
+  RAGFS_RETURN_IF_ERROR(check_copy_source(*inner_, ctx, from));
   return plaintext_copy_result(inner_->copy(ctx, from, to));
 }
 
@@ -536,6 +529,8 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& c
     return check_not_guard(item.to).has_value() && uses_same_key(item.from, item.to);
   };
   if (!std::ranges::all_of(items, can_copy_ciphertext)) return FileSystem::copy_many(ctx, items);
+  // FileSystem::copy_many() calls copy() for each item, so that only the bad items fail.
+  if (has_bad_copy_source(*inner_, ctx, items)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied = inner_->copy_many(ctx, items);
   for (Result<WriteResult>& result : copied) result = plaintext_copy_result(std::move(result));
   return copied;

@@ -60,10 +60,15 @@ def test_commands_name_the_damaged_file(options, tmp_path):
             ["cat", f"{folder}/f"],
             ["grep", "needle", folder],
             ["export", folder, tmp_path / f"export_{name}"],
+            ["cp", f"{folder}/f", "/m/acme/intact"],
         ):
             result = try_ragfs(*options, *command, env=KEY)
             assert result.returncode != 0, command
             assert f"/acme/{name}/f" in result.stderr and "emptied or zeroed" in result.stderr, result.stderr
+    copied = try_ragfs(*options, "cp", "-r", "/m/acme", "/m/copy", env=KEY)
+    assert copied.returncode != 0 and copied.stderr.count("emptied or zeroed") == len(DAMAGES), copied.stderr
+    assert not list(tmp_path.glob("data/copy/*/f"))
+    assert succeeds(*options, "cat", "/m/acme/intact", "/m/copy/intact", env=KEY) == "needle" * 2000
     succeeds(*options, "write", "/m/acme/emptied/f", "again", env=KEY)
     assert succeeds(*options, "cat", "/m/acme/emptied/f", env=KEY) == "again"
     succeeds(*options, "rm", "/m/acme/zeroed/f", env=KEY)
