@@ -147,6 +147,13 @@ def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
     assert in_use.returncode == 0 and "in use by another process" in in_use.stdout, in_use.stdout
 
 
+def test_doctor_takes_the_state_of_a_served_disk_from_its_server(tmp_path):
+    with DiskServer(tmp_path) as server:
+        lines = try_ragfs("-c", server.config, "doctor", env={"TOKENS": TOKENS}).stdout.splitlines()
+    [line] = [line for line in lines if f"{tmp_path} " in line or f"{tmp_path}:" in line]
+    assert line.startswith("ok    process ") and line.endswith(f"cache disk {tmp_path}: works"), lines
+
+
 def delete_all_but_buckets(directory):
     """Acts as a job that deletes old files. The buckets are the newest files."""
     for name in ("OWNER", "LOCK", "TOMBSTONES"):
@@ -180,7 +187,7 @@ def test_cleaned_directory_stays_with_its_process_until_that_ends(tmp_path):
             drained = second.disk("drain", tmp_path).stdout
             assert "in use by another process" in drained and "can be unmounted" not in drained
             doctor = try_ragfs("-c", first.config, "doctor", env={"TOKENS": TOKENS})
-            assert doctor.returncode == 0 and "in use by another process" in doctor.stdout, doctor
+            assert doctor.returncode == 0 and "in use by another process" not in doctor.stdout, doctor
             assert not (tmp_path / "OWNER").exists() and not (tmp_path / "LOCK").exists()
             first.expect_disk_hits(b"a")
 

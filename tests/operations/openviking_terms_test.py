@@ -80,6 +80,24 @@ def test_a_uri_that_needs_more_context_is_refused(ov_conf, tmp_path):
     assert read_tree(tmp_path / "ours") == before and not (tmp_path / "viking:").exists()
 
 
+def test_a_write_creates_no_account_beside_others(ov_conf, tmp_path):
+    make_tree(tmp_path, {"in/f": b"new", "ours/viking/_system": None})
+    before = read_tree(tmp_path / "ours")
+    for arguments in (
+        ["write", "-p", NOTE, "x"],
+        ["mkdir", "-p", NOTE],
+        ["import", "in", NOTE],
+        ["cp", "/local", NOTE],
+    ):
+        refused = ragfs(*arguments, "--account", "acne", code=USAGE).stderr
+        assert 'no account "acne"' in refused and "one of: acme, default\n" in refused, refused
+    assert read_tree(tmp_path / "ours") == before
+
+    succeeds("rm", "-r", "-c", ov_conf, "/local/acme", "/local/default")
+    succeeds("write", "-p", NOTE, "x", "--account", "first")
+    assert (tmp_path / "ours/viking/first/resources/a.md").read_text() == "x"
+
+
 def test_a_uri_needs_openvikings_storage(ov_conf, tmp_path):
     storage = tmp_path / "ours/viking"
     with ModuleProcess("localfs", {"local_dir": str(storage)}):

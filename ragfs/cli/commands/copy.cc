@@ -184,7 +184,8 @@ class InTreeCopier final : public Copier {
 CopyCounts copy_file(Session& session, FileSystem& fs, const Context& context, PathView from, PathView to) {
   const Result<WriteResult> copied = fs.copy(context, from, to);
   if (copied) return {.files = 1, .bytes = copied->bytes};
-  return {.failed = 1, .code = report_path_error(session, "cp", from, copied.error())};
+  return {.failed = 1,
+          .code = report_path_error(session, "cp", path_to_blame(copied.error(), from, to), copied.error())};
 }
 
 CopyCounts copy_directory(Session& session, Instance& instance, Context context, const CopyEntry& root) {

@@ -12,6 +12,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/runtime/health/health_probe.h"
 
 namespace ragfs::cli {
 namespace {
@@ -84,6 +85,20 @@ class TreeDrawing {
   std::vector<bool> is_last_;
   std::vector<size_t> latest_;  // for each depth up to the current one: the index of its latest entry
 };
+
+// An object store answers the stat() of a mount's root without a request, so this checks that the bucket is there.
+// A denial with an errno comes from a policy, which may allow other keys than the one that is requested.
+Result<void> check_bucket_of_root(const Instance& instance, const Context& context, PathView path) {
+  const Result<Mount> mount = instance.table().mount_of(path);
+  if (!mount || mount->path.view() != path || !mount->file_system->traits().has_implicit_directories()) return {};
+  for (const MountStatus& status : instance.mounts()) {
+    if (status.path != path.text()) continue;
+    Result<void> reached = backend_check(status.backend)(context.deadline);
+    if (reached || (reached.error().code == ErrorCode::permission_denied && reached.error().sys_errno != 0)) continue;
+    return reached;
+  }
+  return {};
+}
 
 }  // namespace
 
@@ -176,7 +191,8 @@ ExitCode run_stat(Session& session, const std::vector<std::string>& raw_paths) {
     ExitCode code = ExitCode::ok;
     const auto infos = instance.fs().stat_many(context, paths);
     for (size_t i = 0; i < infos.size(); ++i) {
-      const Result<FileInfo>& info = infos[i];
+      const Result<void> reached = infos[i] ? check_bucket_of_root(instance, context, paths[i]) : Result<void>();
+      const Result<FileInfo> info = reached ? infos[i] : std::unexpected(reached.error());
       if (!info) {
         code = first_failure(code, report_path_error(session, "stat", paths[i], info.error()));
       } else if (console.json()) {

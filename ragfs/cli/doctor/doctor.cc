@@ -14,7 +14,7 @@
 namespace ragfs::cli {
 namespace {
 
-void check_running(const AdminTarget& target, Deadline deadline, std::vector<Finding>& findings) {
+void check_running(const AdminTarget& target, Deadline deadline, Serving& serving, std::vector<Finding>& findings) {
   const std::string subject = target.is_local_process() ? target.label() : "server";
   Result<Json> health = target.call("health", Json::object(), deadline);
   if (!health) return findings.push_back({subject, health.error().text(), "", exit_code_of(health.error().code)});
@@ -28,6 +28,7 @@ void check_running(const AdminTarget& target, Deadline deadline, std::vector<Fin
   }
   findings.push_back({subject, "responds"});
   for (const ComponentHealth& component : report.components) {
+    if (component.kind == ComponentKind::disk) serving.disks.push_back(component.name);
     findings.push_back(finding_of(component));
     if (target.is_local_process()) findings.back().subject.insert(0, fmt::format("process {}: ", target.pid));
   }
@@ -45,10 +46,13 @@ std::vector<Finding> collect_findings(Session& session) {
   const Result<std::vector<AdminTarget>> targets = TargetFinder(session).find();
   if (!targets && is_remote) return {{"server", targets.error().message, "", exit_code_of(targets.error().code)}};
   if (!targets) return run_checks(session);  // which report the invalid configuration
+  Serving serving{.is_served = !targets->empty(), .disks = {}};
+  std::vector<Finding> of_processes;
+  if (targets->empty()) of_processes.push_back({"processes", "no process of this user serves the tree"});
+  for (const AdminTarget& target : *targets) check_running(target, session.context().deadline, serving, of_processes);
   std::vector<Finding> findings;
-  if (!is_remote) findings = run_checks(session, /*is_served=*/!targets->empty());
-  if (targets->empty()) findings.push_back({"processes", "no process of this user serves the tree"});
-  for (const AdminTarget& target : *targets) check_running(target, session.context().deadline, findings);
+  if (!is_remote) findings = run_checks(session, serving);
+  findings.insert(findings.end(), of_processes.begin(), of_processes.end());
   return findings;
 }
 

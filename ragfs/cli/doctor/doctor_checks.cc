@@ -368,8 +368,15 @@ void report_null_prefixes(const Config& config, std::vector<Finding>& findings) 
   }
 }
 
-void check_openviking_storage(Config config, std::vector<Finding>& findings) {
+void leave_out_served_disks(const Serving& serving, CacheConfig& cache) {
+  const auto is_served = [&](const std::string& directory) { return std::ranges::count(serving.disks, directory) > 0; };
+  DiskSection& disk = cache.embedded.disk;
+  if (std::erase_if(disk.directories, is_served) > 0 && disk.directories.empty()) disk = {};
+}
+
+void check_openviking_storage(Config config, const Serving& serving, std::vector<Finding>& findings) {
   if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
+  leave_out_served_disks(serving, config.cache);
   report_null_prefixes(config, findings);
   skip_unavailable_storage(config, findings);
   if (check_backends(config, findings)) check_new_instance(config, findings);
@@ -386,7 +393,7 @@ bool uses_ov_conf(Session& session) {
 
 }  // namespace
 
-std::vector<Finding> run_checks(Session& session, bool is_served) {
+std::vector<Finding> run_checks(Session& session, const Serving& serving) {
   std::vector<Finding> findings;
   const bool for_openviking = uses_ov_conf(session);
   if (for_openviking) findings.push_back(check_module(session.source()));
@@ -400,15 +407,16 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
     findings.push_back(Finding::warning("configuration", warning));
   }
   if (for_openviking) {
-    check_openviking_storage(*config, findings);
+    check_openviking_storage(*config, serving, findings);
     return findings;
   }
-  check_server_start(*config, is_served, findings);
+  check_server_start(*config, serving.is_served, findings);
   const bool may_open_cache = check_cache_settings(*config, findings);
   if (!check_backends(*config, findings) || !may_open_cache) return findings;
   session.set_long_running();  // so that the directory watcher is checked too
   session.set_waits_for_engine();
-  const Result<Instance*> instance = session.instance();
+  const Result<Instance*> instance =
+      session.instance([&](Config& opened) { leave_out_served_disks(serving, opened.cache); });
   if (instance) check_instance(**instance, findings);
   if (!instance) findings.push_back(failure_finding("start", instance.error()));
   return findings;

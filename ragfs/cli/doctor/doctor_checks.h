@@ -25,8 +25,13 @@ struct Finding {
   bool passed() const { return code == ExitCode::ok; }
 };
 
-// `is_served`: a running process serves this tree, so it is no failure if server.address is in use.
-std::vector<Finding> run_checks(Session& session, bool is_served = false);
+// What the running processes of a tree occupy.
+struct Serving {
+  bool is_served = false;          // it is then no failure if server.address is in use
+  std::vector<std::string> disks;  // these processes report on their cache disks, so the checks leave them alone
+};
+
+std::vector<Finding> run_checks(Session& session, const Serving& serving = {});
 
 // A component that is down fails the check. A degraded one gives a warning.
 Finding finding_of(const ComponentHealth& component);

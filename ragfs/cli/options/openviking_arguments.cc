@@ -20,6 +20,8 @@ constexpr std::array kTreePathNames = {"PATH", "FROM", "TO"};
 constexpr std::array kReadingCommands = {"ls",        "tree",      "stat",        "glob",         "cat",
                                          "grep",      "stats",     "locks",       "doctor",       "cache stats",
                                          "cache top", "disk list", "config show", "config check", "backup verify"};
+// They would create the directory of a mistyped account. `backup restore` may bring back a lost account.
+constexpr std::array kCreatingCommands = {"write", "mkdir", "touch", "cp", "mv", "import"};
 
 struct SelectedCommand {
   CLI::App* app = nullptr;
@@ -102,14 +104,19 @@ ExitCode select_ov_conf(Session& session, const SelectedCommand& command) {
   return session.console().report(command.name, missing, hint);
 }
 
-Result<Path> openviking_mount_of(Session& session) {
+Result<Path> openviking_mount_of(Session& session, const SelectedCommand& command) {
   if (!session.server_url().empty()) return Path::parse(kOpenVikingMountPath);
   RAGFS_ASSIGN_OR_RETURN(const Config config, session.in_shell() ? (*session.instance())->config() : session.load());
-  return find_openviking_mount(config, session.context());
+  RAGFS_ASSIGN_OR_RETURN(Path mount, find_openviking_mount(config, session.context()));
+  if (std::ranges::count(kCreatingCommands, command.name) > 0) {
+    RAGFS_RETURN_IF_ERROR(check_viking_account(config, session.context(), mount, session.options().account));
+  }
+  return mount;
 }
 
-Result<void> replace_uris(Session& session, const std::vector<CLI::Option*>& arguments) {
-  RAGFS_ASSIGN_OR_RETURN(const Path mount, openviking_mount_of(session));
+Result<void> replace_uris(Session& session, const SelectedCommand& command,
+                          const std::vector<CLI::Option*>& arguments) {
+  RAGFS_ASSIGN_OR_RETURN(const Path mount, openviking_mount_of(session, command));
   for (CLI::Option* option : arguments) {
     std::vector<std::string> values = option->results();
     for (std::string& value : values) {
@@ -138,7 +145,7 @@ ExitCode apply_openviking_arguments(Session& session, CLI::App& program) {
   if (!uris->empty() || command.only_reads()) {
     if (const ExitCode code = select_ov_conf(session, command); code != ExitCode::ok) return code;
   }
-  const Result<void> replaced = uris->empty() ? Result<void>() : replace_uris(session, *uris);
+  const Result<void> replaced = uris->empty() ? Result<void>() : replace_uris(session, command, *uris);
   return replaced ? ExitCode::ok : console.report(command.name, replaced.error());
 }
 

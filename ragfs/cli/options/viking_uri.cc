@@ -15,6 +15,8 @@
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/cli/transfer/copy_privacy.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/runtime/setup/factories.h"
 
@@ -119,6 +121,37 @@ Result<Path> find_openviking_mount(const Config& config, const Context& ctx) {
       ErrorCode::invalid_argument,
       fmt::format("a viking:// path needs OpenViking's storage, but {}; use --config with its ov.conf",
                   found.empty() ? "no mount of this tree is its root" : "several mounts of this tree may be it"));
+}
+
+Result<void> check_viking_account(const Config& config, const Context& ctx, PathView mount_path,
+                                  std::string_view account) {
+  constexpr size_t kMaxNamedAccounts = 20;
+  const MountConfig* const configured = mount_config_of(config, mount_path);
+  if (configured == nullptr || (!configured->has_local_dir() && configured->s3.bucket.empty())) return {};
+  MountConfig mount = *configured;
+  mount.waits_for_outages = false;
+  if (!resolve_null_prefix(mount)) return {};
+  const Result<std::shared_ptr<Backend>> backend = open_backend(mount, config.cache);
+  if (!backend) return {};
+  const Result<Path> directory = Path::join(PathView(), account);
+  if (!directory) return {};  // path_of_viking_uri() refuses the name
+  const Result<FileStatus> status = (*backend)->stat(ctx, *directory);
+  if (status || status.error().code != ErrorCode::not_found) return {};
+  std::vector<std::string> names;
+  for (const FileInfo& entry : (*backend)->read_dir(ctx, PathView()).value_or(std::vector<FileInfo>())) {
+    const bool is_account = is_viking_identifier(entry.name) && !entry.name.starts_with('_');
+    if (is_account && entry.is_dir() && !is_internal_name(entry.name)) names.push_back(entry.name);
+  }
+  if (names.empty()) return {};
+  std::ranges::sort(names);
+  if (names.size() > kMaxNamedAccounts) {
+    const size_t omitted = names.size() - kMaxNamedAccounts;
+    names.resize(kMaxNamedAccounts);
+    names.push_back(fmt::format("and {} more", omitted));
+  }
+  return fail(ErrorCode::invalid_argument,
+              fmt::format("the storage has no account \"{}\"; create it in OpenViking, or set --account to one of: {}",
+                          account, fmt::join(names, ", ")));
 }
 
 }  // namespace ragfs::cli

@@ -24,4 +24,9 @@ Result<Path> path_of_viking_uri(std::string_view uri, std::string_view account);
 // backend_meta.json in its root. Errors: invalid_argument if there is no such mount; those of the storage.
 Result<Path> find_openviking_mount(const Config& config, const Context& ctx);
 
+// Checks that `account` has a directory in the mount at `mount_path`, unless no account has one. Storage that cannot
+// be read passes, because the command reports that. Errors: invalid_argument, which names the accounts.
+Result<void> check_viking_account(const Config& config, const Context& ctx, PathView mount_path,
+                                  std::string_view account);
+
 }  // namespace ragfs::cli

@@ -273,7 +273,8 @@ class TreeCopy {
     std::vector<Result<CopiedFile>> copied = copier_.copy(files);
     for (size_t i = 0; i < files.size(); ++i) {
       if (!copied[i]) {
-        result.notices.push_back({files[i].from, std::move(copied[i].error())});
+        const PathView path = path_to_blame(copied[i].error(), files[i].from, files[i].to);
+        result.notices.push_back({Path(path), std::move(copied[i].error())});
         continue;
       }
       ++(copied[i]->skipped ? result.counts.skipped : result.counts.files);
@@ -300,6 +301,10 @@ class TreeCopy {
 };
 
 }  // namespace
+
+PathView path_to_blame(const Error& error, PathView from, PathView to) {
+  return error.code == ErrorCode::lock_conflict ? to : from;
+}
 
 bool is_own_file(const FileInfo& info) {
   if (info.is_dir()) return is_mirror_directory_name(info.name);

@@ -95,4 +95,7 @@ size_t default_write_jobs(const Instance& instance, PathView target);
 CopyCounts copy_tree(Session& session, const Context& context, Copier& copier, CopyEntry root,
                      const TreeCopyOptions& options);
 
+// Returns the path that the error of a copy should name. A copy locks only its target.
+PathView path_to_blame(const Error& error, PathView from, PathView to);
+
 }  // namespace ragfs::cli
