@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <vector>
 
 #include "ragfs/locks/path_locks.h"
 
@@ -31,8 +32,15 @@ class ForeignLocks {
  public:
   virtual ~ForeignLocks() = default;
 
-  // Returns the tree in which `request` must be locked too, if there is one. Errors: those of the storage.
-  virtual Result<std::optional<ForeignTree>> find(const Context& ctx, const PathLockRequest& request) = 0;
+  // Returns for each request the tree that contains its path, if there is one. Errors: those of the storage.
+  virtual Result<std::vector<std::optional<ForeignTree>>> find(const Context& ctx,
+                                                               std::span<const PathLockRequest> requests) = 0;
+  // Returns the roots of the trees below `dir`, which must not be in a tree itself. Lists all directories below it.
+  // Errors: those of the storage.
+  virtual Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) = 0;
+  // Returns the object that locks such roots with lock files. It has our own paths, because a tree lock's file has a
+  // fixed name, and any lock file below it is a conflict.
+  virtual std::shared_ptr<PathLocks> locks_of_roots() const = 0;
 };
 
 }  // namespace ragfs

@@ -48,11 +48,16 @@ const ForeignTree* PathLockFileSystem::Guard::tree_of(PathView path) const {
   return found == foreign.end() ? nullptr : &found->tree;
 }
 
-bool PathLockFileSystem::has_lock_file(const Context& ctx, PathView path) const {
+Result<FileLockStore::Removal> PathLockFileSystem::Guard::begin_removal_below(PathView dir) const {
+  return below ? below->tree.locks->begin_removal(dir) : FileLockStore::Removal();
+}
+
+bool PathLockFileSystem::has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const {
   if (locks_->file_store() != nullptr) return true;
   if (foreign_ == nullptr) return false;
-  const Result<std::optional<ForeignTree>> tree = foreign_->find(ctx, {path, PathLockKind::exact});
-  return !tree || tree->has_value();  // lock() reports the error
+  const Result<std::vector<std::optional<ForeignTree>>> trees = foreign_->find(ctx, requests);
+  // lock() reports the error.
+  return !trees || std::ranges::any_of(*trees, [](const auto& tree) { return tree.has_value(); });
 }
 
 Result<PathLockFileSystem::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
@@ -74,22 +79,40 @@ Result<PathLockFileSystem::Guard> PathLockFileSystem::lock_with_foreign(const Co
   std::vector<PathLockRequest> own_requests;
   // By the root of the tree, so that all mutations lock the trees in the same order.
   std::map<Path, std::pair<ForeignTree, std::vector<PathLockRequest>>> trees;
-  for (const PathLockRequest& request : requests) {
-    RAGFS_ASSIGN_OR_RETURN(const std::optional<ForeignTree> tree, foreign_->find(ctx, request));
+  std::optional<PathView> outer_dir;  // a mutation locks at most one subtree
+  RAGFS_ASSIGN_OR_RETURN(const auto enclosing, foreign_->find(ctx, requests));
+  for (size_t i = 0; i < requests.size(); ++i) {
+    const std::optional<ForeignTree>& tree = enclosing[i];
     // A second lock file for the same path would conflict with the first.
-    if (!tree || locks_->file_store() == nullptr) own_requests.push_back(request);
+    if (!tree || locks_->file_store() == nullptr) own_requests.push_back(requests[i]);
+    if (!tree && requests[i].kind == PathLockKind::subtree) outer_dir = requests[i].path;
     if (!tree) continue;
     auto& [known, in_tree] = trees[tree->root];
     known = *tree;
-    in_tree.push_back(request);
+    in_tree.push_back(requests[i]);
   }
   RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, own_requests, make_parents));
   Guard guard{std::move(own)};
+  // If our own lock of the directory is a lock file, it has already searched for all lock files below it.
+  if (outer_dir && locks_->file_store() == nullptr) {
+    RAGFS_RETURN_IF_ERROR(lock_trees_below(ctx, *outer_dir, guard));
+  }
   for (const auto& [tree, in_tree] : trees | std::views::values) {
     RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard held, hold_lock_files(ctx, in_tree, make_parents, &tree));
     guard.foreign.push_back({tree, std::move(held)});
   }
   return guard;
+}
+
+Result<void> PathLockFileSystem::lock_trees_below(const Context& ctx, PathView dir, Guard& guard) {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> roots, foreign_->find_below(ctx, dir));
+  if (roots.empty()) return {};
+  std::vector<PathLockRequest> requests;
+  for (const Path& root : roots) requests.push_back({root, PathLockKind::subtree});
+  const ForeignTree ours{.locks = foreign_->locks_of_roots()};
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard held, hold_lock_files(ctx, requests, /*make_parents=*/false, &ours));
+  guard.below.emplace(Guard::Foreign{ours, std::move(held)});
+  return {};
 }
 
 Result<PathLocks::Guard> PathLockFileSystem::lock_own(const Context& ctx, std::span<const PathLockRequest> requests,
@@ -128,6 +151,7 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
 FlaggedResult<void> PathLockFileSystem::remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
                                                       const VersionCondition& condition) {
   const ForeignTree* const tree = guard.tree_of(path);
+  RAGFS_ASSIGN_OR_RETURN(const auto removal_below, guard.begin_removal_below(path));
   if (tree == nullptr) return locks_->remove(*inner_, guard.bound(ctx), path, recursive, condition);
   RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree->translate(path));
   return tree->locks->remove(*inner_, guard.bound(ctx), path, recursive, condition, locked_as.view());
@@ -216,6 +240,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   const ForeignTree& tree = guard.tree_of(from) != nullptr ? *guard.tree_of(from) : own;
   RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree.translate(from));
   RAGFS_ASSIGN_OR_RETURN(auto removal, tree.locks->begin_removal(locked_as));
+  RAGFS_ASSIGN_OR_RETURN(auto removal_below, guard.begin_removal_below(from));
   FlaggedResult<void> renamed = inner_->rename(guard.bound(ctx), from, to, condition);
   if (!renamed) return renamed;
   // Delete the moved lock files. One that has left a foreign tree is out of the reach of that tree's locks.
@@ -224,6 +249,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   } else if (kind == PathLockKind::subtree) {
     remove_directory_lock(*table_, to);
   }
+  removal_below.renamed_to(to);
   return renamed;
 }
 
@@ -233,7 +259,10 @@ FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView fro
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  if (std::ranges::any_of(items, [&](const CopyItem& item) { return has_lock_file(ctx, item.to); })) {
+  std::vector<PathLockRequest> requests;
+  requests.reserve(items.size());
+  for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
+  if (!items.empty() && has_lock_file(ctx, requests)) {
     // Locking a target creates its parent directories, which must not happen for a copy that will fail. Unless every
     // source is a file, copy the items one at a time, so that copy() checks each source first.
     std::vector<PathView> sources;
@@ -241,9 +270,6 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
     const auto is_file = [](const Result<FileInfo>& source) { return source && !source->is_dir(); };
     if (!std::ranges::all_of(inner_->stat_many(ctx, sources), is_file)) return FileSystem::copy_many(ctx, items);
   }
-  std::vector<PathLockRequest> requests;
-  requests.reserve(items.size());
-  for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
   Result<Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
   if (guard) return inner_->copy_many(guard->bound(ctx), items);
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
@@ -253,11 +279,12 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   // Check the source before taking the lock. Creating the lock file also creates the parent directories of the target,
   // and a copy that fails must not leave those directories behind.
-  if (has_lock_file(ctx, to)) {
+  const PathLockRequest request{to, PathLockKind::exact};
+  if (has_lock_file(ctx, {&request, 1})) {
     RAGFS_ASSIGN_OR_RETURN(auto source, stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from));
     if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
-  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {request}, /*make_parents=*/true));
   return inner_->copy(guard.bound(ctx), from, to);
 }
 

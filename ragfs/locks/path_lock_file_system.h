@@ -13,6 +13,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -65,9 +66,14 @@ class PathLockFileSystem final : public FileSystemWrapper {
     }
     // Returns the tree of another program in which `path` is locked, or nullptr.
     const ForeignTree* tree_of(PathView path) const;
+    // As PathLocks::begin_removal(), for the lock files of `below`.
+    Result<FileLockStore::Removal> begin_removal_below(PathView dir) const;
 
     PathLocks::Guard own;
     std::vector<Foreign> foreign = {};
+    // The roots of the trees below a locked directory. bound() omits them, because the backend would take their locks
+    // as proof that all writers of that directory are excluded.
+    std::optional<Foreign> below = {};
   };
 
   // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed. `make_parents` creates the missing
@@ -77,11 +83,13 @@ class PathLockFileSystem final : public FileSystemWrapper {
   // The part of lock() that uses this instance's own PathLocks.
   Result<PathLocks::Guard> lock_own(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
   Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
+  // Sets guard.below if `dir`, which is in no tree of another program, contains such trees.
+  Result<void> lock_trees_below(const Context& ctx, PathView dir, Guard& guard);
   // Removes `path`, which `guard` has locked.
   FlaggedResult<void> remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
                                     const VersionCondition& condition);
-  // Whether the lock of `path` is, or may be, a lock file.
-  bool has_lock_file(const Context& ctx, PathView path) const;
+  // Whether any of these locks is, or may be, a lock file.
+  bool has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const;
   // Takes the locks with PathLocks::hold() when they are kept in lock files, those of `tree` if it is set. First
   // rejects a path whose parent leads out of the caller's root directory (ctx.root) through a symlink. If a parent is
   // missing or is a file, the error names the caller's path instead of the lock file.

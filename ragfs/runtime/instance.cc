@@ -58,7 +58,8 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
   if (takes_openviking_locks(config)) {
-    self.openviking_locks_ = std::make_shared<OpenVikingLocks>(self);
+    self.openviking_locks_ =
+        std::make_shared<OpenVikingLocks>(self, self.mounts_.table(), self.mounts_.shared_backends());
     self.build_top();
   }
   // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
@@ -355,6 +356,7 @@ std::vector<std::string> Instance::backend_warnings() const {
 Instance::~Instance() {
   constexpr int64_t kTimeoutMs = 1'000;
   locks_->shut_down();  // before the cache closes, because lock files may be removed through it
+  if (openviking_locks_ != nullptr) openviking_locks_->locks_of_roots()->shut_down();
   (void)close(Deadline::in_ms(kTimeoutMs));
   Mirror::stop(mirrors());
   wait_for_late_requests();  // of the writes after an earlier close()

@@ -33,6 +33,48 @@ def outer(store, monkeypatch) -> str:
     return "s3://tree"
 
 
+@pytest.fixture
+def deep_peer(store, outer):
+    """OpenViking, with its storage in /srv/apps/viking below `outer`."""
+    plugin, parameters = store.mount
+    if plugin == "localfs":
+        parameters["local_dir"] = str(make_tree(store.root, {"srv/apps/viking": None}) / "srv/apps/viking")
+    else:
+        parameters["prefix"] = "srv/apps/viking"
+    peer = store.start()
+    peer.write("/local/a/d/f", b"old")
+    return peer
+
+
+def test_a_deep_storage_is_locked_from_inside_and_from_above(deep_peer, store, outer, tmp_path):
+    ragfs("--root", outer, "write", "-p", "/srv/other/f", "text")
+    lease = deep_peer.acquire("/local/a/d/f", "exact")
+    file = "/srv/apps/viking/a/d/f"
+    commands = [
+        ("write", file, "new"),
+        ("rm", "-r", "/srv"),
+        ("mv", "/srv/apps", "/moved"),
+        ("cp", "/srv/other/f", file),
+        ("cp", "-r", "-T", "/srv/other", "/srv/apps/viking/a/d"),
+    ]
+    with Server.of("--root", outer) as server, ThreadPoolExecutor(len(commands) + 1) as pool:
+        removal = pool.submit(server.request, "DELETE", "/api/v1/files?path=/srv/apps&recursive=true")
+        results = list(pool.map(lambda command: try_ragfs("--root", outer, *command), commands))
+        assert [result.returncode for result in results] == [LOCK_CONFLICT] * len(commands), results
+        assert all(file in copy.stderr and "/srv/other" not in copy.stderr.split("\n")[0] for copy in results[-2:])
+        assert removal.result()[0] == 409
+        assert deep_peer.read("/local/a/d/f") == b"old"
+        ragfs("--root", outer, "rm", "-r", "/srv/other")
+
+        deep_peer.release(lease)
+        deep_peer.exit()
+    assert "revalidate" not in ragfs("--root", outer, "mv", "/srv", "/moved").stderr
+    assert ragfs("--root", outer, "cat", "/moved/apps/viking/a/d/f").stdout == "old"
+    assert not store.lock_files()
+    ragfs("--root", outer, "rm", "-r", "/moved")
+    assert ragfs("--root", outer, "ls").stdout.split() in ([], ["viking/"])  # the latter is from the fixture
+
+
 def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     peer, root = store.start(), f"{outer}/viking"
     for path in ("d/sub/f", "file", "free"):
@@ -113,7 +155,7 @@ def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
     assert [entry["name"] for entry in peer.ls("/local/a")] == ["file"]
 
 
-def test_an_encrypted_mount_is_openvikings_only_with_its_account(store, outer, tmp_path, monkeypatch):
+def test_an_encrypted_mount_is_openvikings_only_with_an_account(store, outer, tmp_path, monkeypatch):
     plugin, parameters = store.mount
     if plugin == "localfs":
         mount = local_mount(parameters["local_dir"], "/m")
@@ -123,8 +165,14 @@ def test_an_encrypted_mount_is_openvikings_only_with_its_account(store, outer, t
     config = write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount], encryption={"root_key_env": "ROOT_KEY"}))
     ragfs("-c", config, "write", "/m/file", "text")
     assert ragfs_json("-c", config, "locks")["provider"] == "memory"
-    ragfs("-c", config, "mkdir", "/m/default")
-    assert ragfs_json("-c", config, "locks")["provider"] == "filesystem"
+    for path in ("default/file", "acme/resources/file"):
+        ragfs("-c", config, "write", "-p", f"/m/{path}", "text")
+    assert ragfs_json("-c", config, "locks")["provider"] == "memory"
+    for sign in ("acme/resources/.abstract.md", "_system/accounts.json"):
+        ragfs("-c", config, "write", "-p", f"/m/{sign}", "text")
+        assert ragfs_json("-c", config, "locks")["provider"] == "filesystem"
+        ragfs("-c", config, "rm", f"/m/{sign}")
+        assert ragfs_json("-c", config, "locks")["provider"] == "memory"
 
 
 def test_an_import_inside_resources_with_access_rules_needs_the_confirmation(store, outer, tmp_path):

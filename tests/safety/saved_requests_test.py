@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from harness.command import ragfs
+from harness.command import ragfs, try_ragfs
 from harness.lock_peer import TIMEOUT_S, lease_ctx
 from harness.module_process import ModuleProcess
 from harness.nodes import new_s3_tree
@@ -136,3 +136,26 @@ def test_stat_of_the_command_sends_its_first_two_requests_together(tree):
         assert "size   4" in ragfs("--root", tree.root, "stat", "/a/d/f", env=proxy.env).stdout
     assert overlaps[0]
     assert len([request for request in proxy.requests if ".ragfs-s3" not in request.path]) == 2
+
+
+def test_a_plain_bucket_is_searched_for_openviking_in_one_round_and_only_once(minio, monkeypatch):
+    use_keys(monkeypatch)
+    prefix = new_s3_tree(minio)[1]["prefix"]
+    below = {f"/tree/{prefix}/{directory}/backend_meta.json" for directory in ("a", "a/b", "a/b/c")}
+    together = threading.Barrier(len(below))
+
+    def hold_guards(request, forward):
+        if request.path in below:
+            together.wait(TIMEOUT_S)
+        return forward(request)
+
+    with S3Proxy(minio, hold_guards) as proxy:
+        writes = "write /a/b/c/f text\nwrite /a/b/c/g text\nwrite /a/b/f text\n"
+        ragfs("--root", f"s3://tree/{prefix}", "shell", stdin=writes, env=proxy.env)
+    assert sorted(request.path for request in proxy.requests if request.path in below) == sorted(below)
+
+
+def test_stat_of_the_root_notices_a_missing_bucket(tree):
+    assert "directory" in ragfs("--root", tree.root, "stat", "/", env=tree.proxy.env).stdout
+    missing = try_ragfs("--root", "s3://mistyped", "stat", "/", env=tree.proxy.env)
+    assert missing.returncode != 0 and "bucket mistyped does not exist" in missing.stderr, missing

@@ -176,6 +176,20 @@ bool S3Backend::have_file_keys(std::span<const PathView> paths) const {
   return std::ranges::all_of(paths, [this](PathView path) { return codec_.has_file_key(path); });
 }
 
+std::vector<Result<bool>> S3Backend::have_objects(const Context& ctx, std::span<const Path> paths) const {
+  std::vector<Result<bool>> found(paths.size(), false);
+  std::vector<size_t> valid;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (codec_.has_file_key(paths[i])) valid.push_back(i);
+  }
+  const auto get_object = [&](size_t n) { return Bucket::get_request(*codec_.file_key(paths[valid[n]]), 0, 0); };
+  bucket_.send_all(ctx, valid.size(), get_object, [&](size_t n, Result<S3Response> response) {
+    const Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
+    found[valid[n]] = content ? Result<bool>(content->has_value()) : std::unexpected(content.error());
+  });
+  return found;
+}
+
 std::vector<Result<FileInfo>> S3Backend::stat_many(const Context& ctx, std::span<const PathView> paths) {
   return have_file_keys(paths) ? reader_.stat_many(ctx, paths) : Backend::stat_many(ctx, paths);
 }

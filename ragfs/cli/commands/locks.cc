@@ -127,7 +127,9 @@ Result<bool> add_openviking_locks(Session& session, const Config& config, PathVi
     const PathView top = root.view().is_within(path) ? root.view() : path;
     const auto finder = top.is_within(root) ? OpenVikingFinder::of(mount, config) : nullptr;
     if (finder == nullptr) continue;
-    RAGFS_ASSIGN_OR_RETURN(const auto storage, finder->find(session.context(), {top, PathLockKind::subtree}));
+    const PathLockRequest request{top, PathLockKind::subtree};
+    RAGFS_ASSIGN_OR_RETURN(const auto storages, finder->find(session.context(), {&request, 1}));
+    const std::optional<OpenVikingStorage>& storage = storages.front();
     if (!storage) continue;
     is_found = true;
     Config theirs = config;

@@ -7,47 +7,102 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/backends/s3/s3_backend.h"
+#include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/walk.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs {
 namespace {
 
 constexpr size_t kMaxKnownDirectories = 4096;
-constexpr std::string_view kDefaultAccount = "default";
-
-Result<std::optional<Path>> find_on_disk(const std::vector<Path>& dirs, bool needs_account) {
-  for (const Path& dir : dirs) {
-    struct stat status = {};
-    const std::filesystem::path top(dir.text());
-    if (::stat((top / kStorageGuardName).c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
-    if (!needs_account || ::stat((top / kDefaultAccount).c_str(), &status) == 0) return dir;
-  }
-  return std::nullopt;
-}
+// Every account has the same sign, so a sample of a storage's directories is enough.
+constexpr size_t kMaxListedAccounts = 1'000;
+constexpr size_t kMaxProbedAccounts = 16;
+constexpr int64_t kAccountsOnDiskMs = 1'000;  // how long the result of that sample is used
 
 // Credentials are often limited to the tree's prefix. They could not reach the lock files outside it either.
 bool means_no_guard(const Error& error) {
-  return is_absence(error.code) || error.code == ErrorCode::is_a_directory || error.code == ErrorCode::invalid_path ||
-         error.code == ErrorCode::permission_denied;
+  return is_absence(error.code) || error.code == ErrorCode::invalid_path || error.code == ErrorCode::permission_denied;
 }
 
-// `guard` is the result of reading the guard file of `dir`.
-Result<bool> is_storage_in_bucket(const Context& ctx, Backend& bucket, PathView dir, const Result<Bytes>& guard,
-                                  bool needs_account) {
-  if (!guard && !means_no_guard(guard.error())) return std::unexpected(guard.error());
-  if (!guard || !needs_account) return guard.has_value();
-  RAGFS_ASSIGN_OR_RETURN(const Path account, Path::join(dir, kDefaultAccount));
-  const auto status = bucket.stat(ctx, account);
-  if (!status && !means_no_guard(status.error())) return std::unexpected(status.error());
-  return status.has_value();
+// The caller's root directory is a path of our tree, and means nothing for a location.
+Context context_for_locations(const Context& ctx) {
+  return {.deadline = ctx.deadline, .cancellation = ctx.cancellation};
+}
+
+bool is_file_on_disk(const std::string& location) {
+  struct stat status = {};
+  return ::stat(location.c_str(), &status) == 0 && S_ISREG(status.st_mode);
+}
+
+struct DirectoryOnDisk {
+  std::vector<std::string> subdirectories;  // without symbolic links
+  bool has_guard = false;
+};
+
+// Reads at most `max_entries`. A directory that is missing or unreadable counts as empty.
+Result<DirectoryOnDisk> list_on_disk(const Path& dir, size_t max_entries) {
+  DirectoryOnDisk listed;
+  std::error_code error;
+  for (std::filesystem::directory_iterator at(dir.text(), error), end; !error && at != end && max_entries-- > 0;
+       at.increment(error)) {
+    std::error_code ignored;  // the entry has been removed
+    std::string name = at->path().filename();
+    listed.has_guard = listed.has_guard || (name == kStorageGuardName && at->is_regular_file(ignored));
+    if (!at->is_symlink(ignored) && at->is_directory(ignored)) listed.subdirectories.push_back(std::move(name));
+  }
+  if (!error) return listed;
+  Error failure = error_from_errno(error.value(), "the search for OpenViking's storage");
+  if (means_no_guard(failure)) return listed;
+  return std::unexpected(std::move(failure));
+}
+
+// Returns the directories at or below `top` that have a guard file. `mount` is the location of the mount's root.
+Result<std::set<Path>> guarded_on_disk(const Context& ctx, const Path& top, const Path& mount) {
+  std::set<Path> guarded;
+  // A mutation of a symbolic link does not change its target, and none follows a link out of its mount.
+  std::error_code error;
+  const Result<Path> resolved = Path::parse(std::filesystem::canonical(top.text(), error).string());
+  if (error || !resolved || !resolved->view().is_within(mount) || std::filesystem::is_symlink(top.text(), error)) {
+    return guarded;
+  }
+  for (std::vector<Path> pending = {top}; !pending.empty();) {
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, "the search for OpenViking's storage");
+    const Path dir = std::move(pending.back());
+    pending.pop_back();
+    RAGFS_ASSIGN_OR_RETURN(const DirectoryOnDisk listed, list_on_disk(dir, SIZE_MAX));
+    if (listed.has_guard) guarded.insert(dir);
+    for (const std::string& name : listed.subdirectories) {
+      if (Result<Path> child = Path::join(dir, name)) pending.push_back(*std::move(child));
+    }
+  }
+  return guarded;
+}
+
+Result<std::set<Path>> guarded_in_bucket(const Context& ctx, const std::shared_ptr<Backend>& bucket, const Path& top) {
+  std::set<Path> guarded;
+  BackendFileSystem files(bucket);
+  WalkSource source(files, ctx, {.names_only = true});
+  WalkRules rules;
+  rules.reach = WalkReach::all_listings;
+  rules.on_unreadable = [](PathView /*dir*/) {};
+  const Result<void> walked = walk(source, top, rules, [&](const WalkItem& item) -> Result<bool> {
+    if (item.info->name == kStorageGuardName && !item.info->is_dir()) guarded.emplace(item.path.parent());
+    return true;
+  });
+  if (!walked && !means_no_guard(walked.error())) return std::unexpected(walked.error());
+  return guarded;
 }
 
 }  // namespace
 
 std::unique_ptr<OpenVikingFinder> OpenVikingFinder::of(MountConfig mount, const Config& config) {
-  if (!mount.has_local_dir() && mount.s3.bucket.empty()) return nullptr;
+  const bool is_bucket = mount.type == "s3fs" && mount.custom_backend == nullptr && !mount.s3.bucket.empty();
+  if (!mount.has_local_dir() && !is_bucket) return nullptr;
   std::error_code error;
   const std::string text =
       mount.has_local_dir() ? std::filesystem::canonical(mount.local_dir, error).string() : "/" + mount.s3.prefix;
@@ -65,17 +120,56 @@ OpenVikingFinder::OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mo
       mount_path_(std::move(mount_path)),
       location_(std::move(location)) {}
 
-Result<std::optional<OpenVikingStorage>> OpenVikingFinder::find(const Context& ctx, const PathLockRequest& request) {
-  const std::vector<Path> dirs = locations_above(request);
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<Path> location,
-                         mount_.has_local_dir() ? find_on_disk(dirs, mount_.encrypted) : find_in_bucket(ctx, dirs));
-  if (!location) return std::nullopt;
-  OpenVikingStorage storage{*location, mount_path_, Path(PathView::from_normal(kOpenVikingMountPath))};
-  if (location_.view().is_within(*location)) {
-    RAGFS_ASSIGN_OR_RETURN(storage.foreign_root,
-                           Path::concat(storage.foreign_root, location_.view().relative_to(*location)));
+Result<std::vector<std::optional<OpenVikingStorage>>> OpenVikingFinder::find(
+    const Context& ctx, std::span<const PathLockRequest> requests) {
+  std::vector<std::vector<Path>> chains;
+  for (const PathLockRequest& request : requests) chains.push_back(locations_above(request));
+  const Context unconfined = context_for_locations(ctx);
+  RAGFS_ASSIGN_OR_RETURN(const std::set<Path> locations, mount_.has_local_dir() ? find_on_disk(unconfined, chains)
+                                                                                : find_in_bucket(unconfined, chains));
+  std::vector<std::optional<OpenVikingStorage>> storages(requests.size());
+  for (size_t i = 0; i < chains.size(); ++i) {
+    const auto outermost = std::ranges::find_if(chains[i], [&](const Path& dir) { return locations.contains(dir); });
+    if (outermost == chains[i].end()) continue;
+    RAGFS_ASSIGN_OR_RETURN(storages[i], storage_at(*outermost));
+  }
+  return storages;
+}
+
+Result<std::vector<Path>> OpenVikingFinder::find_below(const Context& ctx, PathView dir) {
+  std::vector<Path> roots;
+  const Result<Path> top = Path::concat(location_, dir.relative_to(mount_path_));
+  if (!top) return roots;
+  const Context unconfined = context_for_locations(ctx);
+  std::set<Path> guarded;
+  if (mount_.has_local_dir()) {
+    RAGFS_ASSIGN_OR_RETURN(guarded, guarded_on_disk(unconfined, *top, location_));
   } else {
-    RAGFS_ASSIGN_OR_RETURN(storage.root, Path::concat(mount_path_, location->view().relative_to(location_)));
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
+    RAGFS_ASSIGN_OR_RETURN(guarded, guarded_in_bucket(unconfined, bucket, *top));
+  }
+  guarded.erase(*top);  // find() has decided that it is no storage
+  // A directory is ordered before its subdirectories, so the outermost storage is found first.
+  std::set<PathView> accepted;
+  for (const Path& location : guarded) {
+    PathView outer = location;
+    while (!outer.is_root() && !accepted.contains(outer)) outer = outer.parent();
+    if (!outer.is_root()) continue;
+    RAGFS_ASSIGN_OR_RETURN(const bool is_storage, is_openvikings_guard(unconfined, location));
+    if (!is_storage) continue;
+    accepted.insert(location);
+    if (Result<OpenVikingStorage> storage = storage_at(location)) roots.push_back(std::move(storage->root));
+  }
+  return roots;
+}
+
+Result<OpenVikingStorage> OpenVikingFinder::storage_at(const Path& location) const {
+  OpenVikingStorage storage{location, mount_path_, Path(PathView::from_normal(kOpenVikingMountPath))};
+  if (location_.view().is_within(location)) {
+    RAGFS_ASSIGN_OR_RETURN(storage.foreign_root,
+                           Path::concat(storage.foreign_root, location_.view().relative_to(location)));
+  } else {
+    RAGFS_ASSIGN_OR_RETURN(storage.root, Path::concat(mount_path_, location.view().relative_to(location_)));
   }
   return storage;
 }
@@ -96,43 +190,122 @@ MountConfig OpenVikingFinder::mount_of(const OpenVikingStorage& storage) const {
 std::vector<Path> OpenVikingFinder::locations_above(const PathLockRequest& request) const {
   PathView inner = request.path.relative_to(mount_path_);
   if (request.kind != PathLockKind::subtree && !inner.is_root()) inner = inner.parent();
-  while (!mount_.has_local_dir() && inner.depth() > 1) inner = inner.parent();
   std::vector<Path> dirs = {Path::concat(location_, inner).value_or(location_)};
   while (!dirs.back().view().is_root()) dirs.push_back(Path(dirs.back().view().parent()));
   std::ranges::reverse(dirs);
   return dirs;
 }
 
-Result<std::optional<Path>> OpenVikingFinder::find_in_bucket(const Context& ctx, const std::vector<Path>& dirs) {
-  std::optional<Path> storage;
-  std::vector<Path> guards;
-  {
-    const MutexLock lock(mutex_);
-    for (const Path& dir : dirs) {
-      const auto known = known_.find(dir);
-      if (known == known_.end() || known->second.expiry.expired()) {
-        if (Result<Path> guard = Path::join(dir, kStorageGuardName)) guards.push_back(*std::move(guard));
-      } else if (known->second.is_storage) {
-        storage = dir;
-        break;
+Result<std::set<Path>> OpenVikingFinder::find_on_disk(const Context& ctx,
+                                                      const std::vector<std::vector<Path>>& chains) {
+  std::set<Path> storages;
+  for (const std::vector<Path>& chain : chains) {
+    for (const Path& dir : chain) {
+      if (!is_file_on_disk(std::filesystem::path(dir.text()) / kStorageGuardName)) continue;
+      std::optional<bool> is_storage = mount_.encrypted ? recall(dir) : true;
+      if (!is_storage) {
+        RAGFS_ASSIGN_OR_RETURN(is_storage, is_openvikings_guard(ctx, dir));
+        remember(dir, *is_storage, kAccountsOnDiskMs);
       }
+      if (!*is_storage) continue;
+      storages.insert(dir);
+      break;
     }
   }
-  if (guards.empty()) return storage;
-  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
-  const Context unconfined{.deadline = ctx.deadline, .cancellation = ctx.cancellation};
-  const std::vector<PathView> paths(guards.begin(), guards.end());
-  const std::vector<Result<Bytes>> contents = bucket->read_many(unconfined, paths);
-  for (size_t i = paths.size(); i-- > 0;) {
-    const Path dir(paths[i].parent());
-    RAGFS_ASSIGN_OR_RETURN(const bool is_storage,
-                           is_storage_in_bucket(unconfined, *bucket, dir, contents[i], mount_.encrypted));
-    if (is_storage) storage = dir;
-    const MutexLock lock(mutex_);
-    if (known_.size() > kMaxKnownDirectories) known_.clear();
-    known_[dir] = {is_storage, Deadline::in_ms(mount_.revalidate_ms)};
+  return storages;
+}
+
+Result<std::set<Path>> OpenVikingFinder::find_in_bucket(const Context& ctx,
+                                                        const std::vector<std::vector<Path>>& chains) {
+  std::set<Path> storages;
+  std::set<Path> unknown;
+  for (const std::vector<Path>& chain : chains) {
+    for (const Path& dir : chain) {
+      const std::optional<bool> is_storage = recall(dir);
+      if (!is_storage) unknown.insert(dir);
+      if (is_storage != true) continue;
+      storages.insert(dir);
+      break;
+    }
   }
-  return storage;
+  std::vector<Path> guards;
+  for (const Path& dir : unknown) {
+    if (Result<Path> guard = Path::join(dir, kStorageGuardName)) guards.push_back(*std::move(guard));
+  }
+  if (guards.empty()) return storages;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<bool> exist, have_files(ctx, guards));
+  for (size_t i = 0; i < guards.size(); ++i) {
+    const Path dir(guards[i].view().parent());
+    RAGFS_ASSIGN_OR_RETURN(const bool is_storage, exist[i] ? is_openvikings_guard(ctx, dir) : Result<bool>(false));
+    if (is_storage) storages.insert(dir);
+    remember(dir, is_storage, mount_.revalidate_ms);
+  }
+  return storages;
+}
+
+Result<bool> OpenVikingFinder::is_openvikings_guard(const Context& ctx, const Path& dir) {
+  if (!mount_.encrypted) return true;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> signs, signs_of_accounts(ctx, dir));
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<bool> exist, have_files(ctx, signs));
+  return std::ranges::count(exist, true) > 0;
+}
+
+// OpenViking writes the abstract of `resources` when it creates an account, and for its default account at each start.
+// With API keys it also keeps a list of the accounts. The name `default` is tried even if the listing fails.
+Result<std::vector<Path>> OpenVikingFinder::signs_of_accounts(const Context& ctx, const Path& dir) {
+  std::vector<std::string> names;
+  if (mount_.has_local_dir()) {
+    RAGFS_ASSIGN_OR_RETURN(DirectoryOnDisk listed, list_on_disk(dir, kMaxListedAccounts));
+    names = std::move(listed.subdirectories);
+  } else {
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
+    const auto entries = bucket->read_dir(ctx, dir, {.max_entries = kMaxListedAccounts, .names_only = true});
+    if (!entries && !means_no_guard(entries.error()) && entries.error().code != ErrorCode::too_large) {
+      return std::unexpected(entries.error());
+    }
+    for (const FileInfo& entry : entries.value_or(std::vector<FileInfo>())) {
+      if (entry.is_dir()) names.push_back(entry.name);
+    }
+  }
+  std::erase(names, "default");
+  names.resize(std::min(names.size(), kMaxProbedAccounts));
+  names.emplace_back("default");
+  for (std::string& name : names) name += "/resources/.abstract.md";
+  names.emplace_back("_system/accounts.json");
+  std::vector<Path> signs;
+  for (const std::string& name : names) {
+    if (Result<Path> sign = Path::parse(dir.text() + "/" + name)) signs.push_back(*std::move(sign));
+  }
+  return signs;
+}
+
+Result<std::vector<bool>> OpenVikingFinder::have_files([[maybe_unused]] const Context& ctx,
+                                                       const std::vector<Path>& files) {
+  std::vector<bool> exist(files.size());
+  if (mount_.has_local_dir()) {
+    for (size_t i = 0; i < files.size(); ++i) exist[i] = is_file_on_disk(files[i].text());
+  } else if constexpr (feature::kS3.built) {
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
+    const std::vector<Result<bool>> found = static_cast<const s3::S3Backend&>(*bucket).have_objects(ctx, files);
+    for (size_t i = 0; i < files.size(); ++i) {
+      if (!found[i] && !means_no_guard(found[i].error())) return std::unexpected(found[i].error());
+      exist[i] = found[i].value_or(false);
+    }
+  }
+  return exist;
+}
+
+std::optional<bool> OpenVikingFinder::recall(const Path& dir) {
+  const MutexLock lock(mutex_);
+  const auto known = known_.find(dir);
+  if (known == known_.end() || known->second.expiry.expired()) return std::nullopt;
+  return known->second.is_storage;
+}
+
+void OpenVikingFinder::remember(const Path& dir, bool is_storage, int64_t duration_ms) {
+  const MutexLock lock(mutex_);
+  if (known_.size() > kMaxKnownDirectories) known_.clear();
+  known_[dir] = {is_storage, Deadline::in_ms(duration_ms)};
 }
 
 Result<std::shared_ptr<Backend>> OpenVikingFinder::open_bucket() {

@@ -42,18 +42,48 @@ bool takes_openviking_locks(const Config& config) {
   return !config.is_ov_conf && (provider == "memory" || (provider == "filesystem" && is_default));
 }
 
-Result<std::optional<ForeignTree>> OpenVikingLocks::find(const Context& ctx, const PathLockRequest& request) {
-  const Result<Mount> mounted = instance_.table().mount_of(request.path);
+OpenVikingLocks::OpenVikingLocks(const Instance& instance, const std::shared_ptr<MountTable>& table,
+                                 const std::shared_ptr<MountTable>& shared_backends)
+    : instance_(instance) {
+  Config config;
+  config.pathlock = instance.config().pathlock;
+  config.pathlock.provider = "filesystem";
+  locks_of_roots_ = std::make_shared<PathLocks>(path_locks_config(config, table, shared_backends, /*redis=*/nullptr));
+}
+
+Result<std::vector<std::optional<ForeignTree>>> OpenVikingLocks::find(const Context& ctx,
+                                                                      std::span<const PathLockRequest> requests) {
+  std::map<std::shared_ptr<KnownMount>, std::vector<size_t>> indexes_by_mount;
+  for (size_t i = 0; i < requests.size(); ++i) {
+    if (const auto mount = searchable_mount_of(requests[i].path)) indexes_by_mount[mount].push_back(i);
+  }
+  std::vector<std::optional<ForeignTree>> trees(requests.size());
+  for (const auto& [mount, indexes] : indexes_by_mount) {
+    std::vector<PathLockRequest> in_mount;
+    for (const size_t i : indexes) in_mount.push_back(requests[i]);
+    RAGFS_ASSIGN_OR_RETURN(const auto storages, mount->finder->find(ctx, in_mount));
+    for (size_t n = 0; n < indexes.size(); ++n) {
+      if (!storages[n]) continue;
+      RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Instance> instance, instance_of(*mount, *storages[n]));
+      trees[indexes[n]] = ForeignTree{{instance, &instance->locks()}, storages[n]->root, storages[n]->foreign_root};
+    }
+  }
+  return trees;
+}
+
+Result<std::vector<Path>> OpenVikingLocks::find_below(const Context& ctx, PathView dir) {
+  const std::shared_ptr<KnownMount> mount = searchable_mount_of(dir);
+  return mount == nullptr ? std::vector<Path>() : mount->finder->find_below(ctx, dir);
+}
+
+std::shared_ptr<OpenVikingLocks::KnownMount> OpenVikingLocks::searchable_mount_of(PathView path) {
+  const Result<Mount> mounted = instance_.table().mount_of(path);
   const std::shared_ptr<KnownMount> mount = mounted ? known(*mounted) : nullptr;
-  if (mount == nullptr || mount->finder == nullptr) return std::nullopt;
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<OpenVikingStorage> storage, mount->finder->find(ctx, request));
-  if (!storage) return std::nullopt;
-  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Instance> instance, instance_of(*mount, *storage));
-  return ForeignTree{{instance, &instance->locks()}, storage->root, storage->foreign_root};
+  return mount != nullptr && mount->finder != nullptr ? mount : nullptr;
 }
 
 std::vector<std::shared_ptr<PathLocks>> OpenVikingLocks::opened() const {
-  std::vector<std::shared_ptr<PathLocks>> locks;
+  std::vector<std::shared_ptr<PathLocks>> locks = {locks_of_roots_};
   const MutexLock lock(mutex_);
   for (const auto& mount : mounts_ | std::views::values) {
     for (const auto& instance : mount->storages | std::views::values) locks.emplace_back(instance, &instance->locks());

@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -26,10 +27,14 @@ bool takes_openviking_locks(const Config& config);
 
 class OpenVikingLocks final : public ForeignLocks {
  public:
-  // `instance` must outlive every call.
-  explicit OpenVikingLocks(const Instance& instance) : instance_(instance) {}
+  // `instance` must outlive every call. `table` and `shared_backends` are those of its MountManager.
+  OpenVikingLocks(const Instance& instance, const std::shared_ptr<MountTable>& table,
+                  const std::shared_ptr<MountTable>& shared_backends);
 
-  Result<std::optional<ForeignTree>> find(const Context& ctx, const PathLockRequest& request) override;
+  Result<std::vector<std::optional<ForeignTree>>> find(const Context& ctx,
+                                                       std::span<const PathLockRequest> requests) override;
+  Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) override;
+  std::shared_ptr<PathLocks> locks_of_roots() const override { return locks_of_roots_; }
   // Returns the locks of the storages that have been found.
   std::vector<std::shared_ptr<PathLocks>> opened() const;
 
@@ -40,10 +45,13 @@ class OpenVikingLocks final : public ForeignLocks {
     std::map<Path, std::shared_ptr<Instance>> storages;  // by location; guarded by mutex_
   };
 
+  // Returns nullptr unless the mount of `path` has a finder.
+  std::shared_ptr<KnownMount> searchable_mount_of(PathView path);
   std::shared_ptr<KnownMount> known(const Mount& mount);
   Result<std::shared_ptr<Instance>> instance_of(KnownMount& mount, const OpenVikingStorage& storage);
 
   const Instance& instance_;
+  std::shared_ptr<PathLocks> locks_of_roots_;
   mutable Mutex mutex_;
   std::map<Path, std::shared_ptr<KnownMount>> mounts_ RAGFS_GUARDED_BY(mutex_);
 };
