@@ -178,9 +178,9 @@ class SyntheticS3(LoopbackServer):
     def endpoint(self) -> str:
         return f"http://127.0.0.1:{self.port}"
 
-    def store(self, key: str, data: bytes) -> None:
-        """Only while no client is connected."""
-        self._objects.set(key, new_object(data, time.time()))
+    def store(self, key: str, data: bytes, age_s: float = 0) -> None:
+        """Only while no client is connected, or from a hook such as loses_reply."""
+        self._objects.set(key, new_object(data, time.time() - age_s))
 
     async def serve(self, reader, writer) -> None:
         while True:

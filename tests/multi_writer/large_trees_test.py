@@ -176,6 +176,8 @@ def test_a_retried_put_leaves_the_listings_above_its_directory_cached():
         def is_first_put(request: Request) -> bool:
             if request.method == "PUT" and request.key.endswith("/retried"):
                 attempts.append(request)
+            if attempts == [request]:  # a time in the next second would prove that the write was applied
+                s3.store(request.key, b"x", age_s=60)
             return attempts == [request]
 
         s3.loses_reply = is_first_put
