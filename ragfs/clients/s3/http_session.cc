@@ -77,11 +77,21 @@ struct HttpSession::Transfer {
   Transfer& operator=(const Transfer&) = delete;
   ~Transfer() { curl_slist_free_all(headers); }
 
+  // MinIO closes the connection after it has refused a conditional write, without saying so. The next request would
+  // race with that, and a write would then have an unknown outcome.
+  bool is_closed_unannounced() const {
+    long status = 0;
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
+    return is_mutating && status == 412 && response.header("server") == "MinIO";
+  }
+
   static size_t on_header(char* data, size_t size, size_t count, void* self) {
-    HttpResponse& response = static_cast<Transfer*>(self)->response;
+    auto* const transfer = static_cast<Transfer*>(self);
+    HttpResponse& response = transfer->response;
     std::string_view line(data, size * count);
     while (line.ends_with('\n') || line.ends_with('\r')) line.remove_suffix(1);
     if (line.starts_with("HTTP/")) response.headers.clear();  // discard the headers of an interim (1xx) response
+    if (line.empty() && transfer->is_closed_unannounced()) curl_easy_setopt(transfer->easy, CURLOPT_FORBID_REUSE, 1L);
     const size_t colon = line.find(':');
     if (colon == std::string_view::npos) return size * count;
     std::string name(line.substr(0, colon));
