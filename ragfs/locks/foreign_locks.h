@@ -8,7 +8,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <span>
 #include <vector>
 
@@ -26,15 +25,17 @@ struct ForeignTree {
   std::shared_ptr<PathLocks> locks;
   Path root = {};
   Path foreign_root = {};  // the other program's path for `root`
+  // The other program encrypts these files in a way that our mount does not, so we may only remove them.
+  bool needs_own_mount = false;
 };
 
 class ForeignLocks {
  public:
   virtual ~ForeignLocks() = default;
 
-  // Returns for each request the tree that contains its path, if there is one. Errors: those of the storage.
-  virtual Result<std::vector<std::optional<ForeignTree>>> find(const Context& ctx,
-                                                               std::span<const PathLockRequest> requests) = 0;
+  // Returns for each request the trees that contain its path, the outermost first. Errors: those of the storage.
+  virtual Result<std::vector<std::vector<ForeignTree>>> find(const Context& ctx,
+                                                             std::span<const PathLockRequest> requests) = 0;
   // Returns the roots of the trees below `dir`, which must not be in a tree itself. Lists all directories below it.
   // Errors: those of the storage.
   virtual Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) = 0;

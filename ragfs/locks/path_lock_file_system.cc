@@ -1,5 +1,7 @@
 #include "ragfs/locks/path_lock_file_system.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -23,6 +25,13 @@ bool is_lock_path_error(const Error& error) {
 FlaggedResult<bool> unlocked_swap_result(Error error) {
   if (error.code == ErrorCode::not_found) return false;
   return std::unexpected(std::move(error));
+}
+
+std::unexpected<Error> fail_without_own_mount(PathView path) {
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("{} is in an encrypted storage whose root is not that of this mount; change it with that "
+                          "storage's own configuration, such as ov.conf",
+                          path.text()));
 }
 
 // Removes the lock file inside `dir`. MountTable would refuse that. If the removal fails, the file expires.
@@ -55,41 +64,50 @@ Result<FileLockStore::Removal> PathLockFileSystem::Guard::begin_removal_below(Pa
 bool PathLockFileSystem::has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const {
   if (locks_->file_store() != nullptr) return true;
   if (foreign_ == nullptr) return false;
-  const Result<std::vector<std::optional<ForeignTree>>> trees = foreign_->find(ctx, requests);
+  const Result<std::vector<std::vector<ForeignTree>>> trees = foreign_->find(ctx, requests);
   // lock() reports the error.
-  return !trees || std::ranges::any_of(*trees, [](const auto& tree) { return tree.has_value(); });
+  return !trees || std::ranges::any_of(*trees, [](const auto& enclosing) { return !enclosing.empty(); });
 }
 
 Result<PathLockFileSystem::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
-                                                           bool make_parents) {
+                                                           Purpose purpose) {
   std::erase_if(requests, [&](const PathLockRequest& request) {
     const Result<Mount> mount = table_->mount_of(request.path);
     return !needs_automatic_lock(ctx, mount ? mount->file_system->traits() : traits(), request.path);
   });
   // If a lock set has lock files, those would conflict with the foreign locks of the mutations under it.
   const bool has_leased_files = !ctx.lease_ref.empty() && locks_->file_store() != nullptr;
-  if (foreign_ != nullptr && !has_leased_files) return lock_with_foreign(ctx, requests, make_parents);
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, requests, make_parents));
+  if (foreign_ != nullptr && !has_leased_files) return lock_with_foreign(ctx, requests, purpose);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, requests, /*make_parents=*/purpose == Purpose::copy));
   return Guard{std::move(own)};
 }
 
 Result<PathLockFileSystem::Guard> PathLockFileSystem::lock_with_foreign(const Context& ctx,
                                                                         std::span<const PathLockRequest> requests,
-                                                                        bool make_parents) {
+                                                                        Purpose purpose) {
+  const bool make_parents = purpose == Purpose::copy;
   std::vector<PathLockRequest> own_requests;
-  // By the root of the tree, so that all mutations lock the trees in the same order.
-  std::map<Path, std::pair<ForeignTree, std::vector<PathLockRequest>>> trees;
+  // By the root of the tree and its nesting, so that all mutations lock the trees in the same order.
+  std::map<std::pair<Path, size_t>, std::pair<ForeignTree, std::vector<PathLockRequest>>> trees;
   std::optional<PathView> outer_dir;  // a mutation locks at most one subtree
-  RAGFS_ASSIGN_OR_RETURN(const auto enclosing, foreign_->find(ctx, requests));
+  RAGFS_ASSIGN_OR_RETURN(const auto found, foreign_->find(ctx, requests));
   for (size_t i = 0; i < requests.size(); ++i) {
-    const std::optional<ForeignTree>& tree = enclosing[i];
+    std::span<const ForeignTree> enclosing = found[i];
+    const bool is_subtree = requests[i].kind == PathLockKind::subtree;
     // A second lock file for the same path would conflict with the first.
-    if (!tree || locks_->file_store() == nullptr) own_requests.push_back(requests[i]);
-    if (!tree && requests[i].kind == PathLockKind::subtree) outer_dir = requests[i].path;
-    if (!tree) continue;
-    auto& [known, in_tree] = trees[tree->root];
-    known = *tree;
-    in_tree.push_back(requests[i]);
+    if (enclosing.empty() || locks_->file_store() == nullptr) own_requests.push_back(requests[i]);
+    if (enclosing.empty() && is_subtree) outer_dir = requests[i].path;
+    if (enclosing.empty()) continue;
+    if (enclosing.back().needs_own_mount && !is_subtree && purpose != Purpose::removal) {
+      return fail_without_own_mount(requests[i].path);
+    }
+    // The lock file of a path has another name in each tree. That of a subtree does not, and is needed only once.
+    if (is_subtree) enclosing = enclosing.first(1);
+    for (size_t nesting = 0; nesting < enclosing.size(); ++nesting) {
+      auto& [known, in_tree] = trees[{enclosing[nesting].root, nesting}];
+      known = enclosing[nesting];
+      in_tree.push_back(requests[i]);
+    }
   }
   RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, own_requests, make_parents));
   Guard guard{std::move(own)};
@@ -163,14 +181,14 @@ FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path, Purpose::removal));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
   return remove_locked(ctx, guard, path, /*recursive=*/false, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path,
                                                    const VersionCondition& condition) {
-  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{path, PathLockKind::subtree}}));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{path, PathLockKind::subtree}}, Purpose::removal));
   return remove_locked(ctx, guard, path, /*recursive=*/true, condition);
 }
 
@@ -210,7 +228,7 @@ FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, Pa
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
                                                            const VersionCondition& condition) {
-  Result<Guard> guard = lock_exact(ctx, path);
+  Result<Guard> guard = lock_exact(ctx, path, Purpose::removal);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
   return inner_->compare_and_remove(guard->bound(ctx), path, expected, condition);
 }
@@ -270,7 +288,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
     const auto is_file = [](const Result<FileInfo>& source) { return source && !source->is_dir(); };
     if (!std::ranges::all_of(inner_->stat_many(ctx, sources), is_file)) return FileSystem::copy_many(ctx, items);
   }
-  Result<Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
+  Result<Guard> guard = lock(ctx, std::move(requests), Purpose::copy);
   if (guard) return inner_->copy_many(guard->bound(ctx), items);
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
   return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
@@ -284,7 +302,7 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
     RAGFS_ASSIGN_OR_RETURN(auto source, stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from));
     if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
-  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {request}, /*make_parents=*/true));
+  RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {request}, Purpose::copy));
   return inner_->copy(guard.bound(ctx), from, to);
 }
 

@@ -76,13 +76,17 @@ class PathLockFileSystem final : public FileSystemWrapper {
     std::optional<Foreign> below = {};
   };
 
-  // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed. `make_parents` creates the missing
-  // parent directories of the lock files. Only copies set it, because a copy creates the parents of its target.
-  Result<Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
-  Result<Guard> lock_exact(const Context& ctx, PathView path) { return lock(ctx, {{path, PathLockKind::exact}}); }
+  // A copy creates the parents of its target, so its lock files get their missing parent directories too.
+  enum class Purpose : uint8_t { change, copy, removal };
+
+  // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed.
+  Result<Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, Purpose purpose = Purpose::change);
+  Result<Guard> lock_exact(const Context& ctx, PathView path, Purpose purpose = Purpose::change) {
+    return lock(ctx, {{path, PathLockKind::exact}}, purpose);
+  }
   // The part of lock() that uses this instance's own PathLocks.
   Result<PathLocks::Guard> lock_own(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
-  Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
+  Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, Purpose purpose);
   // Sets guard.below if `dir`, which is in no tree of another program, contains such trees.
   Result<void> lock_trees_below(const Context& ctx, PathView dir, Guard& guard);
   // Removes `path`, which `guard` has locked.

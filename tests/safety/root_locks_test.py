@@ -75,6 +75,62 @@ def test_a_deep_storage_is_locked_from_inside_and_from_above(deep_peer, store, o
     assert ragfs("--root", outer, "ls").stdout.split() in ([], ["viking/"])  # the latter is from the fixture
 
 
+def test_nested_storages_and_links_do_not_hide_a_lock(deep_peer, store, outer, tmp_path):
+    """Each storage has its own name for the lock file of a path, and any of them may be OpenViking's."""
+    plugin, parameters = store.mount
+    outer_parameters = {"local_dir": str(store.root / "srv")} if plugin == "localfs" else {"prefix": "srv"}
+    outer_peer = store.start(mounts={"/local": (plugin, parameters | outer_parameters)})
+    deep_peer.write("/local/a/d/g", b"old")
+    leases = {
+        deep_peer: deep_peer.acquire("/local/a/d/f", "exact"),
+        outer_peer: outer_peer.acquire("/local/apps/viking/a/d/g", "exact"),
+    }
+    targets = [
+        (f"{outer}/srv/apps/viking", "/a/d/f"),
+        (outer, "/srv/apps/viking/a/d/f"),
+        (outer, "/srv/apps/viking/a/d/g"),
+    ]
+    if plugin == "localfs":
+        (store.root / "link").symlink_to("srv/apps/viking/a")
+        targets.append((outer, "/link/d/f"))
+
+    def write(target, code=0):
+        ragfs("--root", target[0], "--timeout", "60" if code == 0 else "3", "write", target[1], "new", code=code)
+
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda target: write(target, LOCK_CONFLICT), targets))
+    assert [deep_peer.read(f"/local/a/d/{name}") for name in "fg"] == [b"old"] * 2
+    for peer, lease in leases.items():
+        peer.release(lease)
+    for target in targets:
+        write(target)
+    ragfs("--root", outer, "mv", "/srv/apps/viking/a/d", "/srv/apps/viking/a/e")
+    assert ragfs("--root", outer, "cat", "/srv/apps/viking/a/e/g").stdout == "new"
+    ragfs("--root", outer, "rm", "-r", "/srv/apps/viking/a/e")
+    assert not store.lock_files()
+
+
+def test_an_encrypted_storage_is_not_written_from_above_or_below(store, outer, tmp_path):
+    store.sections["encryption"] = {"root_key": bytes(range(32)), "provider_type": 1}
+    peer, file = store.start(), "a/resources/f"
+    peer.write(f"/local/{file}", b"secret")
+    ragfs("--root", outer, "write", "/plain", "text")
+    for command in [
+        (outer, "write", "--append", f"/viking/{file}", "more"),
+        (outer, "cp", "/plain", f"/viking/{file}"),
+        (outer, "mv", "/plain", "/viking/a/resources/moved"),
+        (f"{outer}/viking/a", "write", "/resources/new", "text"),
+        (f"{outer}/viking/a/resources", "import", make_tree(tmp_path / "source", {"new": b"text"})),
+    ]:
+        refused = try_ragfs("--root", *command)
+        assert refused.returncode != 0 and "encrypted storage" in refused.stderr, refused
+    assert peer.read(f"/local/{file}") == b"secret"
+    assert ragfs("--root", outer, "ls", "/viking/a/resources").stdout.split() == ["f"]
+    ragfs("--root", outer, "rm", f"/viking/{file}")
+    peer.exit()
+    ragfs("--root", outer, "mv", "/viking", "/moved")
+
+
 def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     peer, root = store.start(), f"{outer}/viking"
     for path in ("d/sub/f", "file", "free"):

@@ -176,8 +176,9 @@ bool S3Backend::have_file_keys(std::span<const PathView> paths) const {
   return std::ranges::all_of(paths, [this](PathView path) { return codec_.has_file_key(path); });
 }
 
-std::vector<Result<bool>> S3Backend::have_objects(const Context& ctx, std::span<const Path> paths) const {
-  std::vector<Result<bool>> found(paths.size(), false);
+std::vector<Result<std::optional<Bytes>>> S3Backend::read_objects(const Context& ctx,
+                                                                  std::span<const Path> paths) const {
+  std::vector<Result<std::optional<Bytes>>> found(paths.size());
   std::vector<size_t> valid;
   for (size_t i = 0; i < paths.size(); ++i) {
     if (codec_.has_file_key(paths[i])) valid.push_back(i);
@@ -185,7 +186,8 @@ std::vector<Result<bool>> S3Backend::have_objects(const Context& ctx, std::span<
   const auto get_object = [&](size_t n) { return Bucket::get_request(*codec_.file_key(paths[valid[n]]), 0, 0); };
   bucket_.send_all(ctx, valid.size(), get_object, [&](size_t n, Result<S3Response> response) {
     const Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
-    found[valid[n]] = content ? Result<bool>(content->has_value()) : std::unexpected(content.error());
+    if (!content) found[valid[n]] = std::unexpected(content.error());
+    if (content && *content) found[valid[n]] = (*content)->data;
   });
   return found;
 }

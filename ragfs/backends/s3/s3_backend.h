@@ -36,8 +36,8 @@ class S3Backend final : public Backend, private ObjectLockSupport {
   const S3Stats& stats() const { return bucket_.endpoint().stats; }
   // For data that is addressed by key instead of by path, such as snapshots.
   const Bucket& bucket() const { return bucket_; }
-  // Whether each path is an object. Reads them all in one round, without looking for directories or other spellings.
-  std::vector<Result<bool>> have_objects(const Context& ctx, std::span<const Path> paths) const;
+  // Returns each path's object, if it has one. Takes one round, and looks for no directories or other spellings.
+  std::vector<Result<std::optional<Bytes>>> read_objects(const Context& ctx, std::span<const Path> paths) const;
 
   Result<FileStatus> stat(const Context& ctx, PathView path) override { return reader_.stat(ctx, path); }
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;

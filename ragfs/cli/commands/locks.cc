@@ -129,8 +129,8 @@ Result<bool> add_openviking_locks(Session& session, const Config& config, PathVi
     if (finder == nullptr) continue;
     const PathLockRequest request{top, PathLockKind::subtree};
     RAGFS_ASSIGN_OR_RETURN(const auto storages, finder->find(session.context(), {&request, 1}));
-    const std::optional<OpenVikingStorage>& storage = storages.front();
-    if (!storage) continue;
+    if (storages.front().empty()) continue;
+    const OpenVikingStorage* const storage = &storages.front().front();
     is_found = true;
     Config theirs = config;
     theirs.pathlock.provider = "filesystem";

@@ -19,12 +19,12 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/tree/openviking_finder.h"
 
 namespace ragfs::cli {
 namespace {
 
 constexpr std::string_view kVikingScheme = "viking://";
-constexpr std::array kVikingScopes = {"resources", "user", "agent", "system", "temp", "queue", "upload"};
 // The directories of a user's space. Older versions of OpenViking accepted them without the user's name.
 constexpr std::array kUserSpaceNames = {"memories", "resources", "skills", "peers", "privacy", "sessions"};
 

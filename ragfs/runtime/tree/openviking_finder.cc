@@ -4,12 +4,15 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <fstream>
+#include <set>
 #include <string>
 #include <utility>
 
 #include "ragfs/backends/s3/s3_backend.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/encryption/sealed_file.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/walk.h"
@@ -22,7 +25,7 @@ constexpr size_t kMaxKnownDirectories = 4096;
 // Every account has the same sign, so a sample of a storage's directories is enough.
 constexpr size_t kMaxListedAccounts = 1'000;
 constexpr size_t kMaxProbedAccounts = 16;
-constexpr int64_t kAccountsOnDiskMs = 1'000;  // how long the result of that sample is used
+constexpr int64_t kKindOnDiskMs = 1'000;  // how long the result for an existing guard file is used
 
 // Credentials are often limited to the tree's prefix. They could not reach the lock files outside it either.
 bool means_no_guard(const Error& error) {
@@ -37,6 +40,30 @@ Context context_for_locations(const Context& ctx) {
 bool is_file_on_disk(const std::string& location) {
   struct stat status = {};
   return ::stat(location.c_str(), &status) == 0 && S_ISREG(status.st_mode);
+}
+
+// The result is empty if this user may not read the file.
+std::optional<Bytes> head_on_disk(const std::string& location) {
+  if (!is_file_on_disk(location)) return std::nullopt;
+  std::array<char, kSealedOverheadBytes> head{};
+  std::ifstream file(location, std::ios::binary);
+  file.read(head.data(), head.size());
+  return Bytes::copy({head.data(), static_cast<size_t>(file.gcount())});
+}
+
+// Whether `location` is at or below a directory ACCOUNT/SCOPE of `storage`.
+bool is_in_account(PathView storage, PathView location) {
+  PathView inner = location.relative_to(storage);
+  while (inner.depth() > 2) inner = inner.parent();
+  return inner.depth() == 2 && std::ranges::count(kVikingScopes, inner.name()) > 0;
+}
+
+// Returns `dir` and its ancestors, the outermost first.
+std::vector<Path> with_ancestors(const Path& dir) {
+  std::vector<Path> dirs = {dir};
+  while (!dirs.back().view().is_root()) dirs.push_back(Path(dirs.back().view().parent()));
+  std::ranges::reverse(dirs);
+  return dirs;
 }
 
 struct DirectoryOnDisk {
@@ -120,18 +147,15 @@ OpenVikingFinder::OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mo
       mount_path_(std::move(mount_path)),
       location_(std::move(location)) {}
 
-Result<std::vector<std::optional<OpenVikingStorage>>> OpenVikingFinder::find(
-    const Context& ctx, std::span<const PathLockRequest> requests) {
-  std::vector<std::vector<Path>> chains;
-  for (const PathLockRequest& request : requests) chains.push_back(locations_above(request));
+Result<std::vector<std::vector<OpenVikingStorage>>> OpenVikingFinder::find(const Context& ctx,
+                                                                           std::span<const PathLockRequest> requests) {
   const Context unconfined = context_for_locations(ctx);
-  RAGFS_ASSIGN_OR_RETURN(const std::set<Path> locations, mount_.has_local_dir() ? find_on_disk(unconfined, chains)
-                                                                                : find_in_bucket(unconfined, chains));
-  std::vector<std::optional<OpenVikingStorage>> storages(requests.size());
-  for (size_t i = 0; i < chains.size(); ++i) {
-    const auto outermost = std::ranges::find_if(chains[i], [&](const Path& dir) { return locations.contains(dir); });
-    if (outermost == chains[i].end()) continue;
-    RAGFS_ASSIGN_OR_RETURN(storages[i], storage_at(*outermost));
+  RAGFS_ASSIGN_OR_RETURN(const Kinds kinds, mount_.has_local_dir() ? Kinds() : kinds_in_bucket(unconfined, requests));
+  std::vector<std::vector<OpenVikingStorage>> storages;
+  for (const PathLockRequest& request : requests) {
+    RAGFS_ASSIGN_OR_RETURN(storages.emplace_back(), mount_.has_local_dir()
+                                                        ? find_on_disk(unconfined, request)
+                                                        : storages_among(locations_above(request), kinds));
   }
   return storages;
 }
@@ -190,64 +214,106 @@ MountConfig OpenVikingFinder::mount_of(const OpenVikingStorage& storage) const {
 std::vector<Path> OpenVikingFinder::locations_above(const PathLockRequest& request) const {
   PathView inner = request.path.relative_to(mount_path_);
   if (request.kind != PathLockKind::subtree && !inner.is_root()) inner = inner.parent();
-  std::vector<Path> dirs = {Path::concat(location_, inner).value_or(location_)};
-  while (!dirs.back().view().is_root()) dirs.push_back(Path(dirs.back().view().parent()));
-  std::ranges::reverse(dirs);
-  return dirs;
+  return with_ancestors(Path::concat(location_, inner).value_or(location_));
 }
 
-Result<std::set<Path>> OpenVikingFinder::find_on_disk(const Context& ctx,
-                                                      const std::vector<std::vector<Path>>& chains) {
-  std::set<Path> storages;
-  for (const std::vector<Path>& chain : chains) {
-    for (const Path& dir : chain) {
-      if (!is_file_on_disk(std::filesystem::path(dir.text()) / kStorageGuardName)) continue;
-      std::optional<bool> is_storage = mount_.encrypted ? recall(dir) : true;
-      if (!is_storage) {
-        RAGFS_ASSIGN_OR_RETURN(is_storage, is_openvikings_guard(ctx, dir));
-        remember(dir, *is_storage, kAccountsOnDiskMs);
-      }
-      if (!*is_storage) continue;
-      storages.insert(dir);
-      break;
-    }
+Result<std::vector<OpenVikingStorage>> OpenVikingFinder::storages_among(const std::vector<Path>& dirs,
+                                                                        const Kinds& kinds) const {
+  std::vector<OpenVikingStorage> storages;
+  for (const Path& dir : dirs) {
+    if (!storages.empty() && is_in_account(storages.back().location, dir)) break;
+    const auto kind = kinds.find(dir);
+    if (kind == kinds.end() || kind->second == Kind::no_storage) continue;
+    RAGFS_ASSIGN_OR_RETURN(storages.emplace_back(), storage_at(dir));
   }
+  if (storages.empty()) return storages;
+  // A mount below an encrypted storage may be a tree of its own, unless it is in an account.
+  OpenVikingStorage& inner = storages.back();
+  const bool is_its_file = inner.location.view().is_within(location_) || is_in_account(inner.location, dirs.back());
+  inner.needs_own_mount = kinds.at(inner.location) == Kind::encrypted && inner.location != location_ && is_its_file;
   return storages;
 }
 
-Result<std::set<Path>> OpenVikingFinder::find_in_bucket(const Context& ctx,
-                                                        const std::vector<std::vector<Path>>& chains) {
-  std::set<Path> storages;
+Result<std::vector<OpenVikingStorage>> OpenVikingFinder::find_on_disk(const Context& ctx,
+                                                                      const PathLockRequest& request) {
+  const auto find_among = [&](const std::vector<Path>& dirs) -> Result<std::vector<OpenVikingStorage>> {
+    RAGFS_ASSIGN_OR_RETURN(const Kinds kinds, kinds_on_disk(ctx, dirs));
+    return storages_among(dirs, kinds);
+  };
+  Result<std::vector<OpenVikingStorage>> storages = find_among(locations_above(request));
+  if (!storages || !storages->empty() || request.path == mount_path_.view()) return storages;
+
+  // A symbolic link among the ancestors may lead into a storage, which knows the file by its real path.
+  const PathView parent = request.path.parent();
+  const Path named = Path::concat(location_, parent.relative_to(mount_path_)).value_or(location_);
+  std::error_code error;
+  const Result<Path> real = Path::parse(std::filesystem::canonical(named.text(), error).string());
+  if (error || !real || *real == named || !real->view().is_within(location_)) return storages;
+  RAGFS_ASSIGN_OR_RETURN(std::vector<OpenVikingStorage> linked, find_among(with_ancestors(*real)));
+  for (OpenVikingStorage& storage : linked) {
+    storage.root = Path(parent);
+    RAGFS_ASSIGN_OR_RETURN(storage.foreign_root, Path::concat(PathView::from_normal(kOpenVikingMountPath),
+                                                              real->view().relative_to(storage.location)));
+  }
+  return linked;
+}
+
+Result<OpenVikingFinder::Kinds> OpenVikingFinder::kinds_on_disk(const Context& ctx, const std::vector<Path>& dirs) {
+  Kinds kinds;
+  for (const Path& dir : dirs) {
+    const std::string guard = std::filesystem::path(dir.text()) / kStorageGuardName;
+    if (!is_file_on_disk(guard)) continue;
+    std::optional<Kind> kind = recall(dir);
+    if (!kind) {
+      RAGFS_ASSIGN_OR_RETURN(kind, kind_of(ctx, dir, head_on_disk(guard)));
+      remember(dir, *kind, kKindOnDiskMs);
+    }
+    kinds.emplace(dir, *kind);
+  }
+  return kinds;
+}
+
+Result<OpenVikingFinder::Kinds> OpenVikingFinder::kinds_in_bucket(const Context& ctx,
+                                                                  std::span<const PathLockRequest> requests) {
+  Kinds kinds;
   std::set<Path> unknown;
-  for (const std::vector<Path>& chain : chains) {
-    for (const Path& dir : chain) {
-      const std::optional<bool> is_storage = recall(dir);
-      if (!is_storage) unknown.insert(dir);
-      if (is_storage != true) continue;
-      storages.insert(dir);
-      break;
+  for (const PathLockRequest& request : requests) {
+    std::optional<Path> storage;
+    for (const Path& dir : locations_above(request)) {
+      if (storage && is_in_account(*storage, dir)) break;
+      const std::optional<Kind> kind = recall(dir);
+      if (!kind) unknown.insert(dir);
+      if (kind.value_or(Kind::no_storage) == Kind::no_storage) continue;
+      kinds.emplace(dir, *kind);
+      storage = dir;
     }
   }
   std::vector<Path> guards;
   for (const Path& dir : unknown) {
     if (Result<Path> guard = Path::join(dir, kStorageGuardName)) guards.push_back(*std::move(guard));
   }
-  if (guards.empty()) return storages;
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<bool> exist, have_files(ctx, guards));
+  if (guards.empty()) return kinds;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::optional<Bytes>> contents, read_files(ctx, guards));
   for (size_t i = 0; i < guards.size(); ++i) {
     const Path dir(guards[i].view().parent());
-    RAGFS_ASSIGN_OR_RETURN(const bool is_storage, exist[i] ? is_openvikings_guard(ctx, dir) : Result<bool>(false));
-    if (is_storage) storages.insert(dir);
-    remember(dir, is_storage, mount_.revalidate_ms);
+    RAGFS_ASSIGN_OR_RETURN(kinds[dir], kind_of(ctx, dir, contents[i]));
+    remember(dir, kinds[dir], mount_.revalidate_ms);
   }
-  return storages;
+  return kinds;
+}
+
+Result<OpenVikingFinder::Kind> OpenVikingFinder::kind_of(const Context& ctx, const Path& dir,
+                                                         const std::optional<Bytes>& guard) {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_storage, guard ? is_openvikings_guard(ctx, dir) : Result<bool>(false));
+  if (!is_storage) return Kind::no_storage;
+  return is_sealed(guard->view()) ? Kind::encrypted : Kind::plain;
 }
 
 Result<bool> OpenVikingFinder::is_openvikings_guard(const Context& ctx, const Path& dir) {
   if (!mount_.encrypted) return true;
   RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> signs, signs_of_accounts(ctx, dir));
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<bool> exist, have_files(ctx, signs));
-  return std::ranges::count(exist, true) > 0;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::optional<Bytes>> contents, read_files(ctx, signs));
+  return std::ranges::any_of(contents, [](const std::optional<Bytes>& content) { return content.has_value(); });
 }
 
 // OpenViking writes the abstract of `resources` when it creates an account, and for its default account at each start.
@@ -279,33 +345,33 @@ Result<std::vector<Path>> OpenVikingFinder::signs_of_accounts(const Context& ctx
   return signs;
 }
 
-Result<std::vector<bool>> OpenVikingFinder::have_files([[maybe_unused]] const Context& ctx,
-                                                       const std::vector<Path>& files) {
-  std::vector<bool> exist(files.size());
+Result<std::vector<std::optional<Bytes>>> OpenVikingFinder::read_files([[maybe_unused]] const Context& ctx,
+                                                                       const std::vector<Path>& files) {
+  std::vector<std::optional<Bytes>> contents;
   if (mount_.has_local_dir()) {
-    for (size_t i = 0; i < files.size(); ++i) exist[i] = is_file_on_disk(files[i].text());
+    for (const Path& file : files) contents.push_back(head_on_disk(file.text()));
   } else if constexpr (feature::kS3.built) {
     RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
-    const std::vector<Result<bool>> found = static_cast<const s3::S3Backend&>(*bucket).have_objects(ctx, files);
-    for (size_t i = 0; i < files.size(); ++i) {
-      if (!found[i] && !means_no_guard(found[i].error())) return std::unexpected(found[i].error());
-      exist[i] = found[i].value_or(false);
+    for (const auto& found : static_cast<const s3::S3Backend&>(*bucket).read_objects(ctx, files)) {
+      if (!found && !means_no_guard(found.error())) return std::unexpected(found.error());
+      contents.push_back(found.value_or(std::nullopt));
     }
   }
-  return exist;
+  contents.resize(files.size());  // in a build without S3
+  return contents;
 }
 
-std::optional<bool> OpenVikingFinder::recall(const Path& dir) {
+std::optional<OpenVikingFinder::Kind> OpenVikingFinder::recall(const Path& dir) {
   const MutexLock lock(mutex_);
   const auto known = known_.find(dir);
   if (known == known_.end() || known->second.expiry.expired()) return std::nullopt;
-  return known->second.is_storage;
+  return known->second.kind;
 }
 
-void OpenVikingFinder::remember(const Path& dir, bool is_storage, int64_t duration_ms) {
+void OpenVikingFinder::remember(const Path& dir, Kind kind, int64_t duration_ms) {
   const MutexLock lock(mutex_);
   if (known_.size() > kMaxKnownDirectories) known_.clear();
-  known_[dir] = {is_storage, Deadline::in_ms(duration_ms)};
+  known_[dir] = {kind, Deadline::in_ms(duration_ms)};
 }
 
 Result<std::shared_ptr<Backend>> OpenVikingFinder::open_bucket() {

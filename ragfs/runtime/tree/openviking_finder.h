@@ -1,16 +1,16 @@
 // OpenVikingFinder: finds OpenViking's storage in or around one mount.
 //
-// OpenViking keeps the guard file backend_meta.json in the root of its storage, which it mounts at /local. If several
-// directories above a path have that file, the outermost one counts, because a user may have uploaded the others.
+// OpenViking keeps the guard file backend_meta.json in the root of its storage, which it mounts at /local. Storages can
+// be nested, as with the prefixes prod and prod/staging. A guard file among an account's files is a user's upload.
 // Every encrypted mount of ours has a guard file too. For such a mount, the file counts only beside an account.
 // A "location" is an absolute path of the host, or a path from the root of the bucket.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
+#include <array>
 #include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -25,11 +25,15 @@ namespace ragfs {
 
 // Where OpenViking mounts its storage.
 inline constexpr std::string_view kOpenVikingMountPath = "/local";
+// The directories of an account.
+inline constexpr std::array kVikingScopes = {"resources", "user", "agent", "system", "temp", "queue", "upload"};
 
 struct OpenVikingStorage {
   Path location;
   Path root;          // of the part of our tree that is in the storage
   Path foreign_root;  // OpenViking's path for `root`
+  // The path is among the storage's encrypted files, which a mount with another root would not write correctly.
+  bool needs_own_mount = false;
 };
 
 class OpenVikingFinder {
@@ -38,10 +42,10 @@ class OpenVikingFinder {
   static std::unique_ptr<OpenVikingFinder> of(MountConfig mount, const Config& config);
   OpenVikingFinder(MountConfig mount, CacheConfig cache, Path mount_path, Path location);
 
-  // Returns for each request the storage that contains its path, which must be in the mount. In a bucket, the guard
-  // files of all directories above the paths are read in one round. Errors: those of the bucket.
-  Result<std::vector<std::optional<OpenVikingStorage>>> find(const Context& ctx,
-                                                             std::span<const PathLockRequest> requests);
+  // Returns for each request the storages that contain its path, the outermost first. The path must be in the mount. In
+  // a bucket, the guard files of all directories above the paths are read in one round. Errors: those of the bucket.
+  Result<std::vector<std::vector<OpenVikingStorage>>> find(const Context& ctx,
+                                                           std::span<const PathLockRequest> requests);
   // Returns our paths of the storages below `dir`, which must be in the mount, and in no storage. Lists the whole
   // subtree, except for directories that this user may not read. Errors: those of the disk or the bucket; timeout.
   Result<std::vector<Path>> find_below(const Context& ctx, PathView dir);
@@ -49,25 +53,32 @@ class OpenVikingFinder {
   MountConfig mount_of(const OpenVikingStorage& storage) const;
 
  private:
+  enum class Kind : uint8_t { no_storage, plain, encrypted };
+  using Kinds = std::map<Path, Kind>;  // by location
   struct KnownDirectory {
-    bool is_storage = false;
+    Kind kind = Kind::no_storage;
     Deadline expiry;
   };
 
   // Returns the directories that may be the root of a storage with the path of `request`, the outermost first.
   std::vector<Path> locations_above(const PathLockRequest& request) const;
   Result<OpenVikingStorage> storage_at(const Path& location) const;
-  // These two return at least the outermost storage of each result of locations_above().
-  Result<std::set<Path>> find_on_disk(const Context& ctx, const std::vector<std::vector<Path>>& chains);
+  // Returns the storages among `dirs`, which are a directory and its ancestors.
+  Result<std::vector<OpenVikingStorage>> storages_among(const std::vector<Path>& dirs, const Kinds& kinds) const;
+  Result<std::vector<OpenVikingStorage>> find_on_disk(const Context& ctx, const PathLockRequest& request);
+  Result<Kinds> kinds_on_disk(const Context& ctx, const std::vector<Path>& dirs);
   // Remembers each answer for the mount's revalidate_ms, as the cache would.
-  Result<std::set<Path>> find_in_bucket(const Context& ctx, const std::vector<std::vector<Path>>& chains);
+  Result<Kinds> kinds_in_bucket(const Context& ctx, std::span<const PathLockRequest> requests);
   // Whether the guard file of `dir`, which exists, is OpenViking's.
   Result<bool> is_openvikings_guard(const Context& ctx, const Path& dir);
   // The files that OpenViking creates for its accounts in `dir`, one of which proves that `dir` is its storage.
   Result<std::vector<Path>> signs_of_accounts(const Context& ctx, const Path& dir);
-  Result<std::vector<bool>> have_files(const Context& ctx, const std::vector<Path>& files);
-  std::optional<bool> recall(const Path& dir);
-  void remember(const Path& dir, bool is_storage, int64_t duration_ms);
+  // Returns at least the first bytes of each file that exists.
+  Result<std::vector<std::optional<Bytes>>> read_files(const Context& ctx, const std::vector<Path>& files);
+  // `guard` is the result of read_files() for the guard file of `dir`.
+  Result<Kind> kind_of(const Context& ctx, const Path& dir, const std::optional<Bytes>& guard);
+  std::optional<Kind> recall(const Path& dir);
+  void remember(const Path& dir, Kind kind, int64_t duration_ms);
   Result<std::shared_ptr<Backend>> open_bucket();
 
   const MountConfig mount_;  // `encrypted` is set only if there is a key

@@ -51,21 +51,23 @@ OpenVikingLocks::OpenVikingLocks(const Instance& instance, const std::shared_ptr
   locks_of_roots_ = std::make_shared<PathLocks>(path_locks_config(config, table, shared_backends, /*redis=*/nullptr));
 }
 
-Result<std::vector<std::optional<ForeignTree>>> OpenVikingLocks::find(const Context& ctx,
-                                                                      std::span<const PathLockRequest> requests) {
+Result<std::vector<std::vector<ForeignTree>>> OpenVikingLocks::find(const Context& ctx,
+                                                                    std::span<const PathLockRequest> requests) {
   std::map<std::shared_ptr<KnownMount>, std::vector<size_t>> indexes_by_mount;
   for (size_t i = 0; i < requests.size(); ++i) {
     if (const auto mount = searchable_mount_of(requests[i].path)) indexes_by_mount[mount].push_back(i);
   }
-  std::vector<std::optional<ForeignTree>> trees(requests.size());
+  std::vector<std::vector<ForeignTree>> trees(requests.size());
   for (const auto& [mount, indexes] : indexes_by_mount) {
     std::vector<PathLockRequest> in_mount;
     for (const size_t i : indexes) in_mount.push_back(requests[i]);
     RAGFS_ASSIGN_OR_RETURN(const auto storages, mount->finder->find(ctx, in_mount));
     for (size_t n = 0; n < indexes.size(); ++n) {
-      if (!storages[n]) continue;
-      RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Instance> instance, instance_of(*mount, *storages[n]));
-      trees[indexes[n]] = ForeignTree{{instance, &instance->locks()}, storages[n]->root, storages[n]->foreign_root};
+      for (const OpenVikingStorage& storage : storages[n]) {
+        RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Instance> instance, instance_of(*mount, storage));
+        trees[indexes[n]].push_back(
+            {{instance, &instance->locks()}, storage.root, storage.foreign_root, storage.needs_own_mount});
+      }
     }
   }
   return trees;

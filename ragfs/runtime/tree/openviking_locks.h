@@ -31,8 +31,8 @@ class OpenVikingLocks final : public ForeignLocks {
   OpenVikingLocks(const Instance& instance, const std::shared_ptr<MountTable>& table,
                   const std::shared_ptr<MountTable>& shared_backends);
 
-  Result<std::vector<std::optional<ForeignTree>>> find(const Context& ctx,
-                                                       std::span<const PathLockRequest> requests) override;
+  Result<std::vector<std::vector<ForeignTree>>> find(const Context& ctx,
+                                                     std::span<const PathLockRequest> requests) override;
   Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) override;
   std::shared_ptr<PathLocks> locks_of_roots() const override { return locks_of_roots_; }
   // Returns the locks of the storages that have been found.
