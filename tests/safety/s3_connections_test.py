@@ -11,7 +11,7 @@ from harness.shared_minio import minio  # noqa: F401 (a fixture)
 pytestmark = pytest.mark.integration
 
 
-def test_no_request_follows_a_refused_write_on_its_connection(minio, tmp_path, monkeypatch):  # noqa: F811
+def test_no_request_follows_a_refused_write_on_its_connection(minio, tmp_path, monkeypatch):
     """MinIO closes the connection after a 412, which each new process provokes when it tests the store's conditions."""
     new_s3_tree(minio)
     use_keys(monkeypatch)
