@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <set>
 #include <utility>
 
@@ -429,14 +430,18 @@ void GitSnapshots::write_back(RestoreResult& result) {
 
 ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
   if (!ctx_.lease_ref.empty() || ctx_.bypass.auto_pathlock) return {};
+  std::vector<Path> paths;
   for (const auto& [file, oid] : changes) {
-    const Result<Path> path = Path::parse(client_path(file));
-    // If the check fails, the write reports the error.
-    if (!path || !client_.locks().manager().is_locked(path->text()).value_or(false)) continue;
-    return fail_with("LockAcquisitionError",
-                     fmt::format("{} is locked; nothing was restored. Try again later", path->text()));
+    if (Result<Path> path = Path::parse(client_path(file))) paths.push_back(*std::move(path));
   }
-  return {};
+  std::atomic<const Path*> locked = nullptr;
+  run_steps(paths.size(), [&](size_t i) {
+    // If the check fails, the write reports the error.
+    if (locked == nullptr && client_.locks().manager().is_locked(paths[i].text()).value_or(false)) locked = &paths[i];
+  });
+  if (locked == nullptr) return {};
+  return fail_with("LockAcquisitionError",
+                   fmt::format("{} is locked; nothing was restored. Try again later", locked.load()->text()));
 }
 
 ClientResult<RestoreResult> GitSnapshots::plan(const GitCommit& parent, const GitCommit& source,
