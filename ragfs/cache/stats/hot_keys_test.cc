@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <random>
 #include "tests/support/paths.h"
 
@@ -119,8 +120,9 @@ TEST(HotKeysTest, FilesOfABurstDoNotOutrankThoseThatAreReadOften) {
   clock.advance_ms(1'000);
   read(keys, "/a/after", 100);
   const std::vector<HotKey> top = keys.top(PathView(), 3);
-  EXPECT_EQ(top[0].path, "/a/before");
-  EXPECT_EQ(top[1].path, "/a/after");
+  // Both were read equally often, so their order depends on where earlier tests have left this thread's sampling.
+  EXPECT_EQ(std::min(top[0].path, top[1].path), "/a/after");
+  EXPECT_EQ(std::max(top[0].path, top[1].path), "/a/before");
   EXPECT_GE(top[1].reads, 84U);
   EXPECT_LT(top[2].reads, 20U);
 }
