@@ -41,6 +41,10 @@ def test_outside_changes_of_a_local_directory_are_seen_by_the_next_call():
     run_script("local_changes.py", config=EMBEDDED)
 
 
+def test_grep_does_not_evict_the_files_in_use():
+    run_script("grep_fill.py", config=embedded_cache(embedded={"dram_bytes": "8MiB"}))
+
+
 def test_errors_of_file_methods_are_ordinary_exceptions():
     run_script("raised_errors.py", config=EMBEDDED)
 

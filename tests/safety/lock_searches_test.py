@@ -140,6 +140,12 @@ def host_without_a_common_log(bucket: Bucket) -> ModuleProcess:
     return process
 
 
+def client_inside_another_tree(bucket: Bucket) -> ModuleProcess:
+    """The outer tree's writes never reach the log of this client, which warns of `unannounced_writes`."""
+    bucket.client(prefix="")("write", "/local/outer", b"")
+    return bucket.client()
+
+
 # The processes, and their requests for lock files.
 PROCESSES = {
     "plain_client": (Bucket.client, WITH_LOG),
@@ -149,6 +155,7 @@ PROCESSES = {
     "replica_in_upgrade_period": (lambda bucket: replica(bucket, is_period_over=False), WITHOUT_LOG),
     "shared_server": (lambda bucket: bucket.client(SHARED, bucket.ov_conf()), WITHOUT_LOG),
     "host_without_a_common_log": (host_without_a_common_log, WITHOUT_LOG),
+    "client_inside_another_tree": (client_inside_another_tree, WITHOUT_LOG),
 }
 
 
