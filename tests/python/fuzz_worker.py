@@ -239,7 +239,8 @@ def run_batch(modules: list, work: Path, lock_provider: str, seed: int, first: i
                 for call in pairs[name].calls_to_empty():
                     pairs[name].check(call, f"before call {start}")
             if name not in pairs or pairs[name].has_diverged:
-                pairs[name] = Pair(modules, work / str(start), name, lock_provider)
+                # Our errors alter a bare "500" in a path, because OpenViking would read it as an HTTP status.
+                pairs[name] = Pair(modules, work / f"round{start}", name, lock_provider)
         for number in range(start, start + ROUND_LENGTH):
             call, pair = calls.next(), pairs[calls.rng.choice(("left", "right"))]
             if not pair.has_diverged:
