@@ -18,9 +18,8 @@ using openviking::to_lock_error;
 // Releases in other processes send no notification, and neither do failed attempts in this one.
 constexpr int64_t kStorePollMs = 50;
 
-// An edit never shares a queue with another request for the same lock, because its refusal would fail both.
-std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lock_set, bool is_edit) {
-  std::string key = (is_edit ? '1' : '0') + owner_lock_set;
+std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lock_set) {
+  std::string key = owner_lock_set;
   for (const LockRequest& request : requests) key.append({'\0', request.tree ? 'T' : 'E'}).append(request.path);
   return key;
 }
@@ -148,10 +147,9 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lock_set) {
   const py::object loop = import_module("asyncio").attr("get_running_loop")();
   const py::object future = call_python(loop.attr("create_future"));
-  const bool is_edit = openviking::may_be_edit(requests, timeout_ms, owner_lock_set);
   // An attempt does I/O, so it runs on the event loop only after the helper threads have been stopped.
   if (is_stopping()) {
-    auto granted = without_gil_or_signals([&] { return locks_.try_acquire(requests, owner_lock_set, is_edit); });
+    auto granted = without_gil_or_signals([&] { return locks_.try_acquire(requests, owner_lock_set); });
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -166,7 +164,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
     }
   }
   const bool may_be_free = !manager_.has_local_conflict(requests, owner_lock_set);
-  Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set, .is_edit = is_edit};
+  Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set};
   arrival.waiters.push_back(
       {timeout_ms, Clock::system().monotonic_ns(), LockTimeout(timeout_ms), loop.ptr(), future.ptr()});
   const char* refusal = nullptr;
@@ -194,7 +192,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
   const bool is_alone = !is_scheduling_ && queues_.empty();
   // report() relies on the scheduler's thread, which the first request starts.
   if (is_alone && may_be_free && scheduler_.threads() > 0 && attempts_.wake()) {
-    const std::string key = queue_key(arrival.requests, arrival.owner_lock_set, arrival.is_edit);
+    const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
     arrival.is_attempting = true;
     ready_.push_back({.queue = queues_.emplace(key, std::move(arrival)).first});
     return true;
@@ -236,7 +234,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.result = locks_.try_acquire(queue.requests, queue.owner_lock_set, queue.is_edit);
+    attempt.result = locks_.try_acquire(queue.requests, queue.owner_lock_set);
     report(attempt);
   }
 }
@@ -343,7 +341,7 @@ void AsyncLocks::schedule() {
     }
     for (Queue& arrival : arrivals) {
       std::list<Waiter> waiter = std::exchange(arrival.waiters, {});
-      const std::string key = queue_key(arrival.requests, arrival.owner_lock_set, arrival.is_edit);
+      const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
       Queue& queue = queues_.try_emplace(key, std::move(arrival)).first->second;
       queue.waiters.splice(queue.waiters.end(), waiter);
     }

@@ -64,12 +64,11 @@ class AsyncLocks {
   struct Queue {
     std::vector<LockRequest> requests;
     std::string owner_lock_set;  // an existing lock set whose owner also owns the new one; "" = a new owner
-    bool is_edit = false;        // see may_be_edit()
     std::list<Waiter> waiters;   // in arrival order; never empty
     int64_t poll_ns = 0;         // after a conflict with another process, the time of the next attempt; otherwise 0
-    bool is_attempting = false;  // a helper reads `requests`, `owner_lock_set`, `is_edit` and `poll_ns`
+    bool is_attempting = false;  // a helper reads `requests`, `owner_lock_set` and `poll_ns`
   };
-  using Queues = std::map<std::string, Queue>;  // by requests, owner and `is_edit`
+  using Queues = std::map<std::string, Queue>;  // by requests and owner
   struct Attempt {
     Queues::iterator queue;
     int64_t start_ns = 0;  // monotonic

@@ -5,12 +5,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/base/log_value.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/manager/lock_directories.h"
 #include "ragfs/locks/manager/lock_names.h"
-#include "ragfs/runtime/caching/cache_manager.h"
 
 namespace ragfs::openviking {
 
@@ -20,10 +18,6 @@ int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t ti
     return !request.tree && (request.path.ends_with("/.abstract.md") || request.path.ends_with("/.overview.md"));
   };
   return std::ranges::all_of(requests, is_summary) ? std::max(timeout_ms, kMinSummaryTimeoutMs) : timeout_ms;
-}
-
-bool may_be_edit(const std::vector<LockRequest>& requests, int64_t timeout_ms, std::string_view owner_lock_set) {
-  return requests.size() == 1 && !requests.front().tree && timeout_ms == 0 && owner_lock_set.empty();
 }
 
 ClientResult<void> ClientLocks::make_lock_dir(const LockRequest& request) {
@@ -115,26 +109,6 @@ ClientResult<void> ClientLocks::prepare_or_release(const LockSetRef& lock_set) {
   return prepared;
 }
 
-ClientLocks::EditCheck ClientLocks::prepare_edit_check(const LockRequest& request) const {
-  if (!instance_.is_caching()) return {};
-  return instance_.cache()->prepare_edit_check(PathView::from_normal(request.path));
-}
-
-ClientResult<void> ClientLocks::check_edit_or_release(const EditCheck& has_hidden_change, const LockSetRef& lock_set) {
-  const Result<bool> is_hidden = has_hidden_change();
-  if (is_hidden && !*is_hidden) return {};
-  (void)manager().release(lock_set.lease_ref, lock_set.ownership_ref);
-  if (!is_hidden) return fail_with("AGFSInternalError", "lock I/O error: " + is_hidden.error().text());
-  constexpr std::string_view kReason =
-      "another program has changed this file, and the cache has served an older version in the last minute. A write "
-      "could erase that change, so the lock was refused once. Read the file again, and repeat the edit";
-  const std::string& path = lock_set.covered.front().path;
-  // OpenViking replaces the exception's text with "resource is busy", so the log must name the cause too.
-  instance_.log()->write_rate_limited(
-      LogLevel::warn, fmt::format("action=edit_refused path={} reason=\"{}\"", log_value(path), kReason));
-  return fail_with("LockAcquisitionError", fmt::format("{}: {}", path, kReason));
-}
-
 // The grant makes the cache doubt the paths. It revalidates a batch at once, but a single path only at its next use.
 // A locked path is not prepared, because its holder may be removing the directory.
 bool ClientLocks::prepares_before_grant(const std::vector<LockRequest>& requests,
@@ -146,25 +120,20 @@ ClientResult<LockSetRef> ClientLocks::acquire(std::vector<LockRequest> requests,
                                               std::string_view owner_lock_set) {
   const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
   if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
-  const EditCheck edit_check =
-      may_be_edit(requests, timeout_ms, owner_lock_set) ? prepare_edit_check(requests.front()) : EditCheck();
   Result<LockSetRef> lock_set = manager().acquire(std::move(requests), timeout_ms, owner_lock_set);
   if (!lock_set) return std::unexpected(to_lock_error(lock_set.error()));
   if (!prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
-  if (edit_check) RAGFS_RETURN_IF_ERROR(check_edit_or_release(edit_check, *lock_set));
   return *std::move(lock_set);
 }
 
 ClientResult<LockManager::Attempted> ClientLocks::try_acquire(const std::vector<LockRequest>& requests,
-                                                              std::string_view owner_lock_set, bool is_edit) {
+                                                              std::string_view owner_lock_set) {
   const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
   if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
-  const EditCheck edit_check = is_edit ? prepare_edit_check(requests.front()) : EditCheck();
   Result<LockManager::Attempted> attempted = manager().try_acquire(requests, owner_lock_set);
   if (!attempted) return std::unexpected(to_lock_error(attempted.error()));
   const auto* const lock_set = std::get_if<LockSetRef>(&*attempted);
   if (lock_set != nullptr && !prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
-  if (lock_set != nullptr && edit_check) RAGFS_RETURN_IF_ERROR(check_edit_or_release(edit_check, *lock_set));
   return *std::move(attempted);
 }
 

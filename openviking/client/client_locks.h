@@ -11,7 +11,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -28,11 +27,6 @@ namespace ragfs::openviking {
 // removals in one directory would then refuse each other, although each needs that lock only briefly. A lock set that
 // has only exact locks of `.abstract.md` and `.overview.md` therefore waits for at least 1 s.
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms);
-
-// True if a lock set may be that of an edit, whose caller has already read the file. OpenViking's content writes lock
-// one exact path, without an outer lock set and without waiting. Only such a lock set may be refused because the cache
-// has served outdated content (EditGuard). OpenViking's jobs lock in the other ways, and treat a refusal as final.
-bool may_be_edit(const std::vector<LockRequest>& requests, int64_t timeout_ms, std::string_view owner_lock_set);
 
 class ClientLocks {
  public:
@@ -51,12 +45,10 @@ class ClientLocks {
   ClientResult<LockRequest> request_for(std::string_view path, bool tree);
   // As in LockManager. For a lock that is only in memory, they also take the SoleWriterLock, if there is one, and
   // create the directory in which upstream would put the lock file.
-  // The lock set of an edit (may_be_edit(), or `is_edit`) fails once with a conflict if another program has changed
-  // the file and the cache has hidden that change.
   ClientResult<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
                                    std::string_view owner_lock_set);
   ClientResult<LockManager::Attempted> try_acquire(const std::vector<LockRequest>& requests,
-                                                   std::string_view owner_lock_set, bool is_edit);
+                                                   std::string_view owner_lock_set);
 
   struct Target {
     const ResolvedPath* location;
@@ -76,9 +68,6 @@ class ClientLocks {
   // The further steps of acquire().
   ClientResult<void> prepare_paths(std::vector<LockRequest> requests);
   ClientResult<void> prepare_or_release(const LockSetRef& lock_set);
-  using EditCheck = std::function<Result<bool>()>;  // see CacheManager::prepare_edit_check()
-  EditCheck prepare_edit_check(const LockRequest& request) const;
-  ClientResult<void> check_edit_or_release(const EditCheck& has_hidden_change, const LockSetRef& lock_set);
   bool prepares_before_grant(const std::vector<LockRequest>& requests, std::string_view owner_lock_set) const;
 
   const Instance& instance_;
