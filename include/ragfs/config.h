@@ -105,6 +105,8 @@ struct MountConfig {
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
   // Revalidate entries of this age, for changes made outside RAGFS.
   int64_t revalidate_ms = kDefaultRevalidateMs;
+  // How long a file's cached content may be served without asking the storage; see checks_content().
+  int64_t content_revalidate_ms = 0;
   std::optional<bool> exclusive;    // no other program writes the storage; unset = false
   std::optional<bool> cached_grep;  // grep reads through the cache; unset = only for s3fs
 
@@ -132,6 +134,10 @@ struct MountConfig {
   bool supports_exclusive() const { return type == "s3fs" || type == "sqlfs" || type == "custom"; }
   // Returns whether the user has set `exclusive` and it has an effect. CacheConfig::shared overrides the result.
   bool is_exclusive() const { return supports_exclusive() && exclusive.value_or(false); }
+  // Returns whether `content_revalidate_ms` limits the reads of this mount, in addition to `revalidate_ms`.
+  bool checks_content() const {
+    return supports_exclusive() && !is_exclusive() && content_revalidate_ms < revalidate_ms;
+  }
 };
 
 // Caches the absence of files with these names, in this process only.
@@ -369,6 +375,8 @@ struct PythonConfig {
   std::string durability = "sync";               // for mounts that do not set it
   int64_t revalidate_ms = kDefaultRevalidateMs;  // MountConfig::revalidate_ms of all mounts
   std::optional<bool> exclusive;                 // MountConfig::exclusive of all mounts
+  // MountConfig::content_revalidate_ms of all mounts; unset = 0, or `revalidate_ms` with OpenViking's own cache.
+  std::optional<int64_t> content_revalidate_ms;
 
   std::string metrics_listen;  // HOST:PORT that serves GET /metrics; "" = off
 };

@@ -85,6 +85,11 @@ struct ReadRange {
   // The caller may go on to read this many bytes of the same version. Unless a cache has them, it first ensures that
   // the backend still has that version.
   uint64_t following_bytes = 0;
+  // The cache sets the last two fields for a backend, which may ignore them. Other callers leave them unset.
+  // The cache has the content of this version, so the backend may reply with FileContent::is_unchanged. Not owned.
+  std::string_view cached_version = {};
+  // The path is known not to be a directory, so a missing file needs no further request.
+  bool is_not_directory = false;
   bool is_whole() const { return offset == 0 && size == 0; }
 };
 
@@ -95,6 +100,9 @@ struct FileContent {
   std::vector<Bytes> more = {};  // the bytes that follow `data`; empty without ReadRange::may_split
   bool range_ignored = false;    // set by a backend whose storage has sent the whole file instead of the range
   ResultFlags flags = {};
+  // The reply has no data, because the file seems to have the content of ReadRange::cached_version. Only an equal
+  // `meta.version` proves that.
+  bool is_unchanged = false;
 
   bool is_cacheable() const { return meta.is_exact && !flags.aliased; }
   // Of `data` and `more` together.

@@ -98,6 +98,7 @@ struct StorageCosts {
   bool batched_reads = false;      // one request reads many files, or lists many sibling directories
   bool reads_whole = false;        // a range read costs as much as reading the whole file
   bool streams_writes = false;     // write_from() does not hold the whole file in memory
+  bool conditional_reads = false;  // read() uses ReadRange::cached_version; otherwise a stat() compares the version
   PartialWrite partial_write = PartialWrite::unspecified;
 
   bool at_least(CallCost cost) const { return call >= cost; }

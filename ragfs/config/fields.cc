@@ -71,6 +71,11 @@ const Section& mount_fields() {
                     "RAGFS may stay unnoticed, unless the mount is `exclusive`. In a local directory, inotify normally "
                     "reports it at once.")
               .range(1, kDayMs, "ms"),
+          field("content_revalidate_ms", &MountConfig::content_revalidate_ms)
+              .help("s3fs and sqlfs: how long a file's cached content may be served without asking the storage, up to "
+                    "`revalidate_ms`. With 0, each read returns the present content and costs one request. It does not "
+                    "apply to `.abstract.md`, `.overview.md`, `grep`, or an `exclusive` mount.")
+              .range(0, kDayMs, "ms"),
           field("exclusive", &MountConfig::exclusive)
               .help("s3fs and sqlfs: no other program writes this storage. Cached objects older than `revalidate_ms` "
                     "are then served at once and revalidated afterwards, which saves the periodic scans of a very "
@@ -457,6 +462,10 @@ const Section& python_fields() {
        field("revalidate_ms", &PythonConfig::revalidate_ms)
            .help("`revalidate_ms` of the module's mounts: how long a change made outside RAGFS may stay unnoticed.")
            .range(1, kDayMs, "ms"),
+       field("content_revalidate_ms", &PythonConfig::content_revalidate_ms)
+           .help("`content_revalidate_ms` of the module's s3fs and sqlfs mounts. Default: 0, or `revalidate_ms` if "
+                 "`ov.conf` has `cachefs.backend: cache`.")
+           .range(0, kDayMs, "ms"),
        field("exclusive", &PythonConfig::exclusive)
            .help("`exclusive` of the module's s3fs and sqlfs mounts. With true, OpenViking's replicas have no upgrade "
                  "period, so OpenViking's own module must not write the bucket."),

@@ -110,6 +110,11 @@ void PathLocks::stop_renewal() {
   if (State* const current = state_.load()) current->manager.stop_renewal();
 }
 
+bool PathLocks::is_in_lock_set(PathView path) const {
+  State* const current = state_.load();
+  return current != nullptr && current->manager.is_in_lock_set(path.text());
+}
+
 bool PathLocks::has_lock_sets() const {
   State* const current = state_.load();
   return current != nullptr && current->manager.report().active > 0;

@@ -51,6 +51,8 @@ class PathLocks {
   LockManager& manager() { return state().manager; }
   // Whether this process has any lock set. Unlike manager(), this method never waits for running mutations.
   bool has_lock_sets() const;
+  // As in LockManager. It never waits for running mutations either.
+  bool is_in_lock_set(PathView path) const;
   // The waits for other owners, and the number of requests that failed because of one. These never wait either.
   LockWaitTotals waits() const;
   uint64_t refusals() const;

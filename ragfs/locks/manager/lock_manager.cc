@@ -324,6 +324,15 @@ bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, s
   return owner && held_.conflict(requests, *owner).has_value();
 }
 
+bool LockManager::is_in_lock_set(std::string_view path) {
+  const LockRequest request{.path = std::string(path)};
+  const MutexLock lock(mutex_);
+  if (!held_.conflict(request, "")) return false;  // Most paths are not locked, which held_ shows without a scan.
+  return std::ranges::any_of(lock_sets_, [&](const auto& entry) {
+    return entry.second.state == State::usable && find_cover(entry.second.requests, request) != nullptr;
+  });
+}
+
 Error LockManager::report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms) {
   const MutexLock lock(mutex_);
   const auto blocked = held_.conflict(requests, "");

@@ -160,6 +160,8 @@ class LockManager {
   // Checks that the lock set covers `requests` and that no other process has taken its locks.
   // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
   Result<Hold> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
+  // Whether a usable lock set of this process covers `path`. Does no I/O.
+  bool is_in_lock_set(std::string_view path);
   // Whether an exact lock of `path` would conflict. With `ignore_stale`, expired tokens do not count.
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lock set is used. Idempotent.
