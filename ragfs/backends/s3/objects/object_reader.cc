@@ -5,6 +5,7 @@
 #include "ragfs/backends/s3/requests/range_reader.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs::s3 {
 namespace {
