@@ -119,6 +119,8 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
+  // Not in the file: the Python module's grep obeys .gitignore and similar files in a local directory.
+  bool grep_obeys_ignore_files = true;
   // Not in the file: this is the storage of OpenViking.
   bool is_openviking_storage = false;
   // Not in the file: calls wait for the end of a short outage of an s3fs. A backup is repeated later instead.
@@ -322,7 +324,11 @@ struct EncryptionConfig {
   // Not in the file: the key management service (such as Vault) that OpenViking's configuration file, ov.conf, names.
   // Only OpenViking can get the key from it.
   std::string key_service;
-  bool given() const { return !root_key_env.empty() || !root_key_file.empty() || !key_service.empty(); }
+  std::string given_root_key =
+      {};  // not in the file; the key itself, in hexadecimal, from ov.conf. It is never printed.
+  bool given() const {
+    return !root_key_env.empty() || !root_key_file.empty() || !key_service.empty() || !given_root_key.empty();
+  }
 };
 
 struct PathLockConfig {
@@ -332,6 +338,8 @@ struct PathLockConfig {
   std::string service_name;         // prefix of the keys in Redis; "" = CacheConfig::name_space
   // Not a key. Set if OpenViking's configuration selects `memory`: only one process of a host may then write a mount.
   bool refuses_second_writer = false;
+  // Not a key. The server of the provider `cache`, if OpenViking's configuration keeps it apart from that of the files.
+  std::optional<RedisSection> redis = {};
 
   int64_t timeout_ms() const { return static_cast<int64_t>(lock_timeout_secs * 1000); }
 };

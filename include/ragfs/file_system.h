@@ -310,6 +310,12 @@ struct GrepOptions {
   UnreadableSink on_unreadable;
   // If unset, Ragfs::fs() uses the default filter, and a backend follows upstream; see `ripgrep_semantics`.
   std::optional<GrepFilter> filter = {};
+  bool first_match_only = false;  // of each file
+  // Set by the library, for the Python module. Without a filter, ignore files have no effect if this is false.
+  bool obeys_ignore_files = true;
+  // Set by the library: if not empty, the search covers these files below its root, in this order, instead of the tree.
+  // Other entries and missing files are skipped, and so are files that cannot be decrypted. Not owned.
+  std::span<const PathView> files = {};
   // Set by the library: the decryption of the files, and the user's global ignore file for the Python module. Not
   // owned. A wrapper passes them on; other callers leave them null.
   const GrepDecoder* decoder = nullptr;
@@ -327,6 +333,7 @@ struct GrepMatch {
   std::string content;  // the line without its terminator
   std::vector<GrepLine> before;
   std::vector<GrepLine> after;
+  uint64_t file_size = 0;  // of the whole file
 };
 
 // Receives each match as it is found; returns false to stop.

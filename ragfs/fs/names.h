@@ -35,6 +35,10 @@ inline constexpr std::string_view kDirectoryLock = ".path.ovlock";
 // Returns true for the internal names that are path-lock files: ".path.ovlock" and ".exact.ovlock.*".
 bool is_lock_file_name(std::string_view name);
 
+// OpenViking records its last cleanup of temporary uploads in this file. It is stored like any other file, but
+// OpenViking expects its module to omit it from listings and searches.
+inline constexpr std::string_view kCleanupMarkerName = ".scan.ovttl";
+
 // Walks omit hidden files unless show_hidden is set, but always include hidden directories.
 inline bool is_hidden_name(std::string_view name) { return name.starts_with('.'); }
 
