@@ -137,7 +137,7 @@ Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx, OnOutage on_
 Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {
   const OnOutage on_outage = authority == Authority::copying ? OnOutage::fail : OnOutage::wait;
   primary_->follow_root();
-  RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx));
+  RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx, std::bind_front(&Mirror::add_change, this)));
   RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;

@@ -11,6 +11,7 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/json/json.h"
+#include "ragfs/mirror/backup_lease.h"
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/record_file.h"
 #include "ragfs/mirror/trash.h"
@@ -19,6 +20,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::string_view kUpstreamProtocolPath = "/_system/.multiwrite.json";
+constexpr std::string_view kUpstreamResetPath = "/_system/.multiwrite.reset_import";
 
 PairingTable decode_pairings(const std::optional<Bytes>& stored) {
   return stored ? PairingTable::decode(stored->view()).value_or(PairingTable()) : PairingTable();
@@ -36,7 +38,8 @@ bool PrimaryStore::is_excluded(PathView path) const {
   if (!has_accounts_ || path.depth() < 2) return false;
   const PathView in_account = PathView::from_normal(path.text().substr(path.prefix_bytes(1)));
   return is_in(in_account, "/temp") || is_in(in_account, "/_system/partitions") || is_in(path, "/_system/_system") ||
-         path.text() == kUpstreamProtocolPath || path.text().starts_with("/_system/.multiwrite.catch-up.");
+         path.text() == kUpstreamProtocolPath || path.text() == kUpstreamResetPath ||
+         path.text().starts_with("/_system/.multiwrite.catch-up.");
 }
 
 Result<std::optional<uint64_t>> PrimaryStore::read_id(const Context& ctx) const {
@@ -85,16 +88,30 @@ Result<void> PrimaryStore::expire_own_trash(const Context& ctx, int64_t retentio
   return {};
 }
 
-Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
+Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx, const ChangeSink& on_change) {
   constexpr std::string_view kMigrating = R"({"protocol_version":"V2","status":"migrating"})";
   if (!has_accounts_ || is_upstream_log_invalid_) return {};
   const PathView path = PathView::from_normal(kUpstreamProtocolPath);
   const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
-  // Set the replication status to "migrating", which makes OpenViking's own module copy every file. If the status file
-  // is missing, do not create it, because that module then copies every file anyway.
+  // Up to OpenViking 0.5.2, the status "migrating" makes its own module copy every file. If the status file is missing,
+  // do not create it, because that module then copies every file anyway.
   if (text && text->view() != kMigrating) {
     RAGFS_RETURN_IF_ERROR(files().write(ctx, path, kMigrating, 0, WriteFlag::create));
+  }
+  // From 0.5.4.1 on, only this marker starts that copy, whether or not the status file exists.
+  const PathView marker = PathView::from_normal(kUpstreamResetPath);
+  RAGFS_ASSIGN_OR_RETURN(const bool has_marker, files().exists(ctx, marker));
+  if (!has_marker) {
+    // Leave an empty primary as it is. It has nothing to copy, and may be the mount point of a missing disk.
+    RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(ctx, files()));
+    if (!has_data) return {};
+    RAGFS_ASSIGN_OR_RETURN(const bool has_directory, files().exists(ctx, marker.parent()));
+    if (!has_directory) {
+      RAGFS_RETURN_IF_ERROR(files().ensure_parent_dirs(ctx, marker, kDefaultDirMode));
+      on_change(marker.parent(), {});
+    }
+    RAGFS_RETURN_IF_ERROR(files().write(ctx, marker, "1", 0, WriteFlag::create));
   }
   is_upstream_log_invalid_ = true;
   return {};

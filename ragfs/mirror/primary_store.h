@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "ragfs/backend.h"
+#include "ragfs/mirror/change_set.h"
 #include "ragfs/mirror/pairing_table.h"
 #include "ragfs/mirror/stored_tree.h"
 
@@ -54,7 +55,8 @@ class PrimaryStore {
 
   // Makes OpenViking's own module copy every file to its backups when it next mounts this storage, because that
   // module's replication log does not contain our changes. After the first success, further calls do nothing.
-  Result<void> invalidate_upstream_log(const Context& ctx);
+  // `on_change` receives a directory that had to be created for this purpose.
+  Result<void> invalidate_upstream_log(const Context& ctx, const ChangeSink& on_change);
   // Whether `path` is the directory of an account that OpenViking's own module has replicated to the backup `backup`.
   Result<bool> was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const;
 

@@ -227,6 +227,18 @@ TEST_F(Mirroring, TakesOverFromUpstream) {
   ASSERT_EQ(repair(), "ok");
   EXPECT_EQ(files_in(backup), (HostFiles{{"a/f", "new"}, {"photos/p", "x"}}));
   EXPECT_TRUE(host_read(root / "_system/.multiwrite.json").contains("migrating"));
+  EXPECT_EQ(host_read(root / "_system/.multiwrite.reset_import"), "1");
+}
+
+TEST_F(Mirroring, MakesUpstreamCopyEverythingEvenWithoutItsStatusFile) {
+  config.mounts[0].path = "/local";
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_FALSE(std::filesystem::exists(root / "_system"));  // the primary's disk might be missing
+  plant(root, {{"a/f", "new"}});
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(host_read(root / "_system/.multiwrite.reset_import"), "1");
+  EXPECT_TRUE(problems().empty());
+  EXPECT_EQ(files_in(backup), (HostFiles{{"a/f", "new"}}));
 }
 
 TEST_F(Mirroring, RejectsOverlappingStorage) {

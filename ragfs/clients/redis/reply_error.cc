@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <charconv>
 
 namespace ragfs::redis {
@@ -94,7 +95,7 @@ Error error_of_reply(std::string_view text, std::string_view server) {
   const Kind& kind = kind_of(text);
   std::string message = fmt::format("redis {} replied: {}", server, text.substr(0, kMaxShown));
   if (!kind.advice.empty()) message += fmt::format(" ({})", kind.advice);
-  return {kind.code, std::move(message)};
+  return {kind.code, std::move(message), kind.kind == ReplyError::no_perm ? EACCES : 0};
 }
 
 Error error_of_login_reply(std::string_view text, std::string_view server) {

@@ -4,7 +4,9 @@
 
 #include <array>
 #include <bit>
+#include <cerrno>
 #include <utility>
+#include <vector>
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
@@ -54,6 +56,46 @@ Result<void> set_redis_generation([[maybe_unused]] redis::RedisClient& client, [
   return feature::kRedis.missing();
 }
 
+// KEYS: the indexes. Deletes a bounded number of the entries that they name, and returns how many remain. The index and
+// its entries have the same hash tag, so they are in one slot of a cluster.
+constexpr std::string_view kDeleteIndexedScript = R"(
+local remaining = 0
+for _, index in ipairs(KEYS) do
+  local entries = redis.call('ZRANGE', index, 0, 999)
+  if #entries > 0 then
+    redis.call('UNLINK', unpack(entries))
+    redis.call('ZREM', index, unpack(entries))
+    remaining = remaining + redis.call('ZCARD', index)
+  end
+end
+return remaining)";
+
+// Calls `run_script`, which runs kDeleteIndexedScript, until the indexes are empty.
+Result<void> delete_indexed_entries(Deadline deadline, const auto& run_script) {
+  do {
+    RAGFS_ASSIGN_OR_RETURN(const redis::RespValue remaining, run_script());
+    if (remaining.integer == 0) return {};
+  } while (!deadline.expired());
+  return fail(ErrorCode::timeout, "the cache of OpenViking's own module still has entries to delete");
+}
+
+Result<void> delete_redis_entries([[maybe_unused]] redis::RedisClient& client,
+                                  [[maybe_unused]] const std::vector<std::string>& indexes,
+                                  [[maybe_unused]] Deadline deadline) {
+  if constexpr (feature::kRedis.built) {
+    redis::Words exists = {"EXISTS"};
+    exists.insert(exists.end(), indexes.begin(), indexes.end());
+    const Result<redis::RespValue> found = client.call(exists, redis::Repeat::yes, deadline);
+    // Upstream connects as the same user, so it has no such cache if the ACL denies these keys.
+    if (!found && found.error().sys_errno == EACCES) return {};
+    if (!found || found->integer == 0) return drop_value(found);
+    const redis::RedisScript script(kDeleteIndexedScript);
+    return delete_indexed_entries(deadline,
+                                  [&] { return client.run(script, indexes, {}, redis::Repeat::yes, deadline); });
+  }
+  return feature::kRedis.missing();
+}
+
 class UpstreamInvalidatingFileSystem final : public ForwardingFileSystem<UpstreamInvalidatingFileSystem> {
  public:
   UpstreamInvalidatingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<UpstreamCache> upstream)
@@ -91,6 +133,9 @@ Result<std::shared_ptr<UpstreamCache>> UpstreamCache::create(const CacheConfig& 
 UpstreamCache::UpstreamCache(CacheConfig provider, std::shared_ptr<redis::RedisClient> redis, std::shared_ptr<Log> log)
     : provider_(std::move(provider)),
       key_(provider_.name_space + kRootGenerationKey),
+      // OpenViking 0.5.4 to 0.5.8 use the first index, and later releases the second.
+      indexes_{fmt::format("{{{}}}:ov:cacheidx:v1", provider_.name_space),
+               fmt::format("{{{}}}:ov:cacheidx:v2", provider_.name_space)},
       redis_(std::move(redis)),
       log_(std::move(log)),
       fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS { abandon(&library_, &state_, &repeat_at_); }) {}
@@ -114,12 +159,20 @@ Result<void> UpstreamCache::open_library() {
   return {};
 }
 
-Result<void> UpstreamCache::set_generation(Deadline deadline) {
-  if (redis_ != nullptr) return set_redis_generation(*redis_, key_, deadline);
+Result<void> UpstreamCache::invalidate_entries(Deadline deadline) {
+  if (redis_ != nullptr) {
+    RAGFS_RETURN_IF_ERROR(set_redis_generation(*redis_, key_, deadline));
+    return delete_redis_entries(*redis_, indexes_, deadline);
+  }
   const std::shared_ptr<dynamic::ProviderLibrary> opened = library();
   if (opened == nullptr) return fail(ErrorCode::unavailable, provider_.dynamic.library + " has not been opened");
-  if (!opened->supports_values()) return {};  // Upstream cannot cache anything in such a provider.
-  return opened->set(key_, random_generation(), deadline);
+  // Upstream's older cache needs values and its newer one needs scripts, so a library without them holds no entries.
+  if (opened->supports_values()) RAGFS_RETURN_IF_ERROR(opened->set(key_, random_generation(), deadline));
+  if (!opened->supports_scripts()) return {};
+  const Result<void> deleted = delete_indexed_entries(deadline, [&] {
+    return opened->run_script("ragfs.delete_indexed", std::string(kDeleteIndexedScript), indexes_, {}, deadline);
+  });
+  return !deleted && deleted.error().code == ErrorCode::not_supported ? Result<void>() : deleted;
 }
 
 void UpstreamCache::record_result(const Result<void>& result) {
@@ -139,7 +192,7 @@ void UpstreamCache::record_result(const Result<void>& result) {
 
 Result<void> UpstreamCache::invalidate() {
   Result<void> done = open_library();
-  if (done) done = set_generation(Deadline::in_ms(kUpstreamTimeoutMs));
+  if (done) done = invalidate_entries(Deadline::in_ms(kUpstreamTimeoutMs));
   if (!task_.stopping()) record_result(done);
   return done;
 }
@@ -149,7 +202,7 @@ Result<void> UpstreamCache::invalidate_within(int64_t timeout_ms) {
   // This scope limits the time that open_library() may take.
   const InterruptScope limit([deadline] { return deadline.expired(); });
   Result<void> done = open_library();
-  if (done) done = set_generation(deadline);
+  if (done) done = invalidate_entries(deadline);
   record_result(done);
   return done;
 }
@@ -159,7 +212,7 @@ void UpstreamCache::invalidate_after_mutation() {
     (void)invalidate_within(kUpstreamMutationTimeoutMs);
   } else {
     // Ignore a failure, because the invalidation is repeated in the background.
-    (void)set_generation(Deadline::in_ms(kUpstreamFailingTimeoutMs));
+    (void)invalidate_entries(Deadline::in_ms(kUpstreamFailingTimeoutMs));
   }
   const Deadline repeat_at = Deadline::in_ms(kUpstreamRepeatMs);
   {

@@ -3,15 +3,18 @@
 // Upstream may run at the same time as this process, or later. It does not read the invalidation log, so our mutations
 // would leave stale entries in its cache. OpenViking writes back what it has read, so a stale entry could even undo a
 // mutation.
-// Upstream serves an entry only while one key, the "generation" of the root directory, still has the value that it had
-// when the entry was stored. Each of our mutations therefore sets that key to a random value. The creation of a lock
-// file does so too, because upstream could otherwise miss our lock and lock a tree that contains it.
+// Up to OpenViking 0.5.3, upstream serves an entry only while one key, the "generation" of the root directory, still
+// has the value that it had when the entry was stored. Later releases instead name all entries in an index, also those
+// that they are still filling. Each of our mutations sets the generation to a random value and deletes the indexed
+// entries, because a command cannot know the release. The creation of a lock file does so too, because upstream could
+// otherwise miss our lock and lock a tree that contains it.
 // Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/log.h"
@@ -55,15 +58,16 @@ class UpstreamCache {
   std::shared_ptr<dynamic::ProviderLibrary> library() const;
   // Does nothing for Redis, or if the library is open.
   Result<void> open_library();
-  Result<void> set_generation(Deadline deadline);
-  // Sets a new generation within `timeout_ms`, and updates state_ with the result. Ignores interrupts of the calling
+  Result<void> invalidate_entries(Deadline deadline);
+  // Invalidates the entries within `timeout_ms`, and updates state_ with the result. Ignores interrupts of the calling
   // thread.
   Result<void> invalidate_within(int64_t timeout_ms);
   void record_result(const Result<void>& result);
   Deadline run_in_background();
 
   const CacheConfig provider_;
-  const std::string key_;
+  const std::string key_;  // of the generation
+  const std::vector<std::string> indexes_;
   const std::shared_ptr<redis::RedisClient> redis_;  // nullptr if the provider is a dynamic library
   const std::shared_ptr<Log> log_;
   mutable Mutex mutex_;
