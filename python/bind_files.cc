@@ -42,7 +42,8 @@ py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const auto cached = self.client->reader().try_stat(context, text);
   if (cached) return file_dict(*cached);
   if (kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::stat);
-  return converted_or_exception(without_gil([&] { return self.client->reader().stat(context, text); }), file_dict);
+  const auto call = asks_refresh(ctx) ? &openviking::ClientReader::stat_for_version : &openviking::ClientReader::stat;
+  return converted_or_exception(without_gil([&] { return (self.client->reader().*call)(context, text); }), file_dict);
 }
 
 py::object write(BoundClient& self, py::handle path, py::handle data, py::handle max_retries, py::handle ctx) {
@@ -53,6 +54,15 @@ py::object write(BoundClient& self, py::handle path, py::handle data, py::handle
   const uint64_t written =
       value_or_throw(without_gil([&] { return self.client->writer().write(context, text, bytes.view()); }));
   return py::str(fmt::format("Written {} bytes", written));
+}
+
+py::object append(BoundClient& self, py::handle path, py::handle data, py::handle ctx) {
+  const std::string_view text = text_of(path, "path");
+  const WriteData bytes(data);
+  const Context context = context_of(ctx);
+  const uint64_t written =
+      value_or_throw(without_gil([&] { return self.client->writer().append(context, text, bytes.view()); }));
+  return py::str(fmt::format("Appended {} bytes", written));
 }
 
 // Parses an octal string such as "755". The error texts are those of Rust's integer parser, as in upstream RAGFS.
@@ -119,41 +129,80 @@ py::list context_lines(const std::vector<GrepLine>& lines) {
   return out;
 }
 
-py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::handle recursive,
-                py::handle case_insensitive, py::handle stream, py::handle node_limit, py::handle exclude_path,
-                py::handle level_limit, py::handle ctx, py::handle before_context, py::handle after_context) {
-  const std::string_view text = text_of(path, "path");
-  const Context context = context_of(ctx);
+// Converts the arguments that grep() and grep_files() share.
+GrepOptions grep_options_of(py::handle pattern, py::handle case_insensitive, py::handle node_limit,
+                            py::handle before_context, py::handle after_context, py::handle max_threads,
+                            py::handle files_with_matches) {
   GrepOptions options;
   options.pattern = text_of(pattern, "pattern");
-  options.recursive = flag_of(recursive, "recursive");
   options.case_insensitive = flag_of(case_insensitive, "case_insensitive");
-  if (flag_of(stream, "stream")) throw_error({"RuntimeError", kNoStream});
   options.node_limit = limit_of(node_limit, "node_limit");
-  options.level_limit = limit_of(level_limit, "level_limit");
-  options.exclude_path = optional_text(exclude_path, "exclude_path").value_or("");
   options.before_context = non_negative(before_context, "before_context");
   options.after_context = non_negative(after_context, "after_context");
-  const bool with_before = options.before_context > 0;
-  const bool with_after = options.after_context > 0;
-  SkippedPaths skipped;
-  options.on_unreadable = skipped.sink();
-  const auto matches =
-      value_or_throw(without_gil([&] { return self.client->reader().grep(context, text, std::move(options)); }));
+  // OpenViking passes its estimate of the number of files here. Our search needs none, because it adds threads only
+  // once it has proved large.
+  (void)limit_of(max_threads, "max_threads");
+  options.first_match_only = flag_of(files_with_matches, "files_with_matches");
+  if (options.first_match_only) options.before_context = options.after_context = 0;
+  return options;
+}
+
+py::dict matches_dict(const std::vector<GrepMatch>& matches, const GrepOptions& options) {
+  const py::str file_key("file");
+  const py::str size_key("size");
+  const py::str line_key("line");
+  const py::str content_key("content");
   py::list found;
   for (const GrepMatch& match : matches) {
     py::dict item;
-    item["file"] = text_object(match.file);
-    item["line"] = match.line;
-    item["content"] = text_object(match.content);
-    if (with_before) item["before_context"] = context_lines(match.before);
-    if (with_after) item["after_context"] = context_lines(match.after);
+    item[file_key] = text_object(match.file);
+    item[size_key] = match.file_size;
+    item[line_key] = match.line;
+    item[content_key] = text_object(match.content);
+    if (options.before_context > 0) item["before_context"] = context_lines(match.before);
+    if (options.after_context > 0) item["after_context"] = context_lines(match.after);
     found.append(std::move(item));
   }
   py::dict out;
   out["matches"] = found;
   out["count"] = matches.size();
+  return out;
+}
+
+py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::handle recursive,
+                py::handle case_insensitive, py::handle stream, py::handle node_limit, py::handle exclude_path,
+                py::handle level_limit, py::handle ctx, py::handle before_context, py::handle after_context,
+                py::handle max_threads, py::handle files_with_matches) {
+  const std::string_view text = text_of(path, "path");
+  const Context context = context_of(ctx);
+  GrepOptions options = grep_options_of(pattern, case_insensitive, node_limit, before_context, after_context,
+                                        max_threads, files_with_matches);
+  options.recursive = flag_of(recursive, "recursive");
+  if (flag_of(stream, "stream")) throw_error({"RuntimeError", kNoStream});
+  options.level_limit = limit_of(level_limit, "level_limit");
+  options.exclude_path = optional_text(exclude_path, "exclude_path").value_or("");
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
+  const auto matches = value_or_throw(without_gil([&] { return self.client->reader().grep(context, text, options); }));
+  py::dict out = matches_dict(matches, options);
   report_skipped("grep", skipped, out);
+  return out;
+}
+
+py::object grep_files(BoundClient& self, py::handle paths, py::handle pattern, py::handle case_insensitive,
+                      py::handle node_limit, py::handle ctx, py::handle before_context, py::handle after_context,
+                      py::handle max_threads, py::handle files_with_matches) {
+  const std::vector<std::string> texts = texts_of(paths, "paths");
+  const Context context = context_of(ctx);
+  GrepOptions options = grep_options_of(pattern, case_insensitive, node_limit, before_context, after_context,
+                                        max_threads, files_with_matches);
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
+  const auto found =
+      value_or_throw(without_gil([&] { return self.client->reader().grep_files(context, texts, options); }));
+  py::dict out = matches_dict(found.matches, options);
+  out["files_scanned"] = found.files_scanned;
+  report_skipped("grep_files", skipped, out);
   return out;
 }
 
@@ -170,6 +219,7 @@ py::object mutate(py::handle path, py::handle ctx, const char* success_message, 
 void bind_mutations(ClientClass& type) {
   const py::none none;
   type.def("write", write, arg("path"), arg("data"), arg("max_retries") = kDefaultMaxRetries, arg("ctx") = none);
+  type.def("append", append, arg("path"), arg("data"), arg("ctx") = none);
   type.def(
       "create",
       [](BoundClient& self, py::handle path, py::handle ctx) {
@@ -290,7 +340,11 @@ void bind_files(ClientClass& type) {
            arg("level_limit") = none, arg("continuation_token") = none, arg("ctx") = none);
   type.def("grep", grep, arg("path"), arg("pattern"), arg("recursive") = false, arg("case_insensitive") = false,
            arg("stream") = false, arg("node_limit") = none, arg("exclude_path") = none, arg("level_limit") = none,
-           arg("ctx") = none, arg("before_context") = 0, arg("after_context") = 0);
+           arg("ctx") = none, arg("before_context") = 0, arg("after_context") = 0, arg("max_threads") = none,
+           arg("files_with_matches") = false);
+  type.def("grep_files", grep_files, arg("paths"), arg("pattern"), arg("case_insensitive") = false,
+           arg("node_limit") = none, arg("ctx") = none, arg("before_context") = 0, arg("after_context") = 0,
+           arg("max_threads") = none, arg("files_with_matches") = false);
   bind_mutations(type);
   bind_moves(type);
   bind_listings(type);

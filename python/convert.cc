@@ -23,6 +23,9 @@ void write_two_digits(char* at, int64_t number) {
 // Rounds down, also for times before 1970.
 int64_t second_of(int64_t mtime_ns) { return mtime_ns / kNsPerSec - (mtime_ns % kNsPerSec < 0 ? 1 : 0); }
 
+// The value of `timestamp_version`. As in upstream, a time before 1970 gives 0.
+int64_t timestamp_version_of(int64_t mtime_ns) { return std::max<int64_t>(mtime_ns, 0) / kNsPerMs; }
+
 py::object time_text(int64_t secs) {
   const std::chrono::sys_seconds instant{std::chrono::seconds(secs)};
   const auto midnight = std::chrono::floor<std::chrono::days>(instant);
@@ -52,6 +55,7 @@ struct FileKeys {
   PyObject* const mode = interned("mode");
   PyObject* const time = interned("modTime");
   PyObject* const is_dir = interned("isDir");
+  PyObject* const version = interned("timestamp_version");
 };
 
 const FileKeys& file_keys() {
@@ -183,8 +187,9 @@ Context context_of(py::handle ctx) {
       out.account = text;
     } else if (name == "lease_ref") {
       out.lease_ref = text;
-    } else if (name == "disable_auto_pathlock" || name == "bypass_cache") {
-      (name == "bypass_cache" ? out.bypass.cache : out.bypass.auto_pathlock) = text == "true";
+    } else if (name == "disable_auto_pathlock" || name == "bypass_cache" || name == "refresh") {
+      if (name == "disable_auto_pathlock") out.bypass.auto_pathlock = text == "true";
+      if (name != "disable_auto_pathlock") out.bypass.cache = out.bypass.cache || text == "true";
       if (text != "true" && text != "false") ignored = fmt::format("ctx['{}'] other than 'true' or 'false'", name);
     } else {
       ignored = fmt::format("ctx['{}']", name);
@@ -193,6 +198,11 @@ Context context_of(py::handle ctx) {
   // Not inside the loop: a warning runs Python code, which might change the dict.
   if (!ignored.empty()) warn_ignored(ignored);
   return out;
+}
+
+bool asks_refresh(py::handle ctx) {
+  PyObject* const value = ctx.is_none() ? nullptr : PyDict_GetItemString(ctx.ptr(), "refresh");
+  return value != nullptr && text_of(value, "ctx") == "true";
 }
 
 nlohmann::json config_of(py::handle object) {
@@ -304,6 +314,7 @@ py::object file_dict(const FileInfo& info) {
   const int64_t mtime_ns = info.is_dir() && info.mtime_ns == 0 ? Clock::system().wall_ns() : info.mtime_ns;
   set_item(dict.ptr(), keys.time, time_text(second_of(mtime_ns)).release().ptr());
   set_item(dict.ptr(), keys.is_dir, PyBool_FromLong(info.is_dir() ? 1 : 0));
+  set_item(dict.ptr(), keys.version, PyLong_FromLongLong(timestamp_version_of(mtime_ns)));
   return dict;
 }
 
@@ -315,11 +326,15 @@ py::object FileDicts::of(const TreeNode& file) {
     second_ = second;
     mode_ = file.mode;
     is_dir_ = file.is_dir();
+    mtime_ns_ = file.mtime_ns;
   }
   auto dict = py::reinterpret_steal<py::object>(PyDict_Copy(template_.ptr()));
   if (!dict) throw py::error_already_set();
   set_item(dict.ptr(), keys.name, text_object(file.name).release().ptr());
   set_item(dict.ptr(), keys.size, PyLong_FromUnsignedLongLong(file.size));
+  if (file.mtime_ns != mtime_ns_) {
+    set_item(dict.ptr(), keys.version, PyLong_FromLongLong(timestamp_version_of(file.mtime_ns)));
+  }
   return dict;
 }
 

@@ -68,9 +68,12 @@ std::optional<uint64_t> limit_of(py::handle object, const char* argument);
 double seconds_of(py::handle object, const char* argument);
 // Converts a sequence of str. Errors: as text_of(); TypeError also for a single str.
 std::vector<std::string> texts_of(py::handle object, const char* argument);
-// Converts the `ctx` argument: None, or a dict of str with the optional keys account_id, lease_ref, bypass_cache and
-// disable_auto_pathlock. The last two take "true" or "false". Other keys cause warn_ignored(). Errors: as text_of().
+// Converts the `ctx` argument: None, or a dict of str with the optional keys account_id, lease_ref, bypass_cache,
+// refresh and disable_auto_pathlock. The last three take "true" or "false", and refresh implies bypass_cache. Other
+// keys cause warn_ignored(). Errors: as text_of().
 Context context_of(py::handle ctx);
+// Whether a `ctx` that context_of() has accepted sets refresh.
+bool asks_refresh(py::handle ctx);
 // Issues a RuntimeWarning for an argument that upstream ignores too. By default Python shows it once per call site.
 void warn_ignored(std::string_view argument);
 // Converts the parameters of mount(). As in upstream, None, floats and unknown types become their str().
@@ -116,7 +119,7 @@ py::object text_object(std::string_view text);
 py::dict message_dict(const std::string& text);
 py::object file_dict(const FileInfo& info);
 // Builds the dicts of many files. Consecutive files usually share their mode and modification time, so each dict is a
-// copy of a template in which only the name and the size must be set.
+// copy of a template in which only the name, the size and the version must be set.
 class FileDicts {
  public:
   py::object of(const TreeNode& file);
@@ -125,6 +128,7 @@ class FileDicts {
  private:
   py::object template_;
   int64_t second_ = 0;
+  int64_t mtime_ns_ = 0;
   uint32_t mode_ = 0;
   bool is_dir_ = false;
 };

@@ -21,7 +21,7 @@ Client::Client(Options options, std::unique_ptr<Instance> instance)
                 if (control_ != nullptr) control_->update_mounts();
               }),
       locks_(*instance_),
-      reader_(*instance_),
+      reader_(*instance_, options_.is_openviking),
       writer_(instance_->table(), instance_->locks(), locks_) {}
 
 Client::~Client() {

@@ -104,6 +104,8 @@ std::optional<ClientError> translate_server_error(const Error& error, std::strin
   if (plugin == "queuefs" && error.sys_errno == EREMOTEIO) {
     return ClientError{"AGFSTimeoutError", error.text()};
   }
+  if (plugin == "s3fs" && error.sys_errno == EREMOTEIO) return ClientError{"AGFSNetworkError", error.text()};
+  if (plugin == "s3fs" && error.sys_errno == EDQUOT) return ClientError{"AGFSResourceExhaustedError", error.text()};
   // s3fs reports a missing bucket as `config`. mount() passes `other`, so that invalid parameters stay config errors.
   const bool wrong_bucket = plugin == "s3fs" && error.code == ErrorCode::config && op != ClientOp::other;
   // A path that does not exist in these backends has no errno. ENOENT means that a database's directory is gone.

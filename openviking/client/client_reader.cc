@@ -5,10 +5,12 @@
 
 #include <algorithm>
 #include <deque>
+#include <map>
 #include <utility>
 
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob_pattern.h"
 #include "ragfs/fs/search/line_search.h"
@@ -28,8 +30,24 @@ bool comes_before(const FileInfo& a, const FileInfo& b, SortBy sort_by, bool des
   return descending ? order > 0 : order < 0;
 }
 
+// Whether an entry of a listing may have to be changed or omitted.
+template <typename Info>
+bool is_special_entry(const Info& info) {
+  return info.kind == FileKind::other || info.name == kCleanupMarkerName;
+}
+
+// Whether the nearest ancestor that `stat` finds is not a directory. `stat` returns an optional FileInfo.
+bool is_below_file(PathView path, const auto& stat) {
+  for (PathView ancestor = path.parent(); !ancestor.is_root(); ancestor = ancestor.parent()) {
+    if (const auto info = stat(ancestor)) return !info->is_dir();
+  }
+  return false;
+}
+
 // Returns the options of a walk that appends the result of `query` to `entries`, and ends when that is complete.
-TreeOptions collecting_options(const TreeQuery& query, std::vector<TreeEntry>& entries) {
+// `adjust` receives each special entry, and returns whether to keep it.
+TreeOptions collecting_options(const TreeQuery& query, std::vector<TreeEntry>& entries,
+                               std::function<bool(TreeEntry&)> adjust) {
   TreeOptions options = query.options;
   // The limit applies after the filter and the offset. The walk only needs to know that it may end early.
   if (options.node_limit.value_or(0) > 0) options.node_limit = UINT64_MAX;
@@ -38,7 +56,8 @@ TreeOptions collecting_options(const TreeQuery& query, std::vector<TreeEntry>& e
       return comes_before(a, b, query.sort_by, query.descending);
     };
   }
-  options.on_entry = [&query, &entries, seen = uint64_t{0}](TreeEntry&& entry) mutable {
+  options.on_entry = [&query, &entries, adjust = std::move(adjust), seen = uint64_t{0}](TreeEntry&& entry) mutable {
+    if (is_special_entry(entry.info) && !adjust(entry)) return true;
     if (query.directories_only && !entry.info.is_dir()) return true;
     if (++seen > query.offset) entries.push_back(std::move(entry));
     return entries.size() != query.options.node_limit;
@@ -67,6 +86,33 @@ void apply_list_options(std::vector<FileInfo>& entries, const ListOptions& optio
 std::unexpected<ClientError> list_error(const Error& error, const ResolvedPath& location) {
   return std::unexpected(to_client_error(error, location.plugin(), ClientOp::list));
 }
+
+// Collects the matches of a grep, up to a limit on their memory.
+class MatchCollector {
+ public:
+  bool add(GrepMatch&& match) {
+    bytes_ += match_bytes(match);
+    matches_.push_back(std::move(match));
+    return bytes_ <= kMaxCollectedMatchBytes;
+  }
+  Result<void> check_size() const {
+    if (bytes_ <= kMaxCollectedMatchBytes) return {};
+    return fail(ErrorCode::invalid_operation,
+                "the matches exceed 256 MiB; set node_limit or request fewer context lines");
+  }
+  std::vector<GrepMatch>& matches() { return matches_; }
+
+ private:
+  std::vector<GrepMatch> matches_;
+  uint64_t bytes_ = 0;
+};
+
+// Consecutive paths of grep_files() that are distinct and in one mount, so that one search can cover them.
+struct NamedFiles {
+  Mount mount;
+  std::vector<PathView> in_mount;
+  std::map<std::string_view, size_t> indexes;  // in the caller's list, by GrepMatch::file
+};
 
 }  // namespace
 
@@ -97,7 +143,12 @@ std::optional<std::vector<FileInfo>> ClientReader::try_list(const Context& ctx, 
   ResolvedPath location;
   if (!resolve_cached(path, ClientOp::list, location)) return std::nullopt;
   auto entries = table_.try_read_dir(ctx, location.path, {.max_entries = max_entries});
-  if (entries) apply_list_options(*entries, options, location);
+  if (!entries || std::ranges::any_of(*entries, is_special_entry<FileInfo>)) {
+    const bool is_empty = !entries && lists_missing_as_empty(location) &&
+                          location.mount.file_system->try_not_found(ctx, location.in_mount(), ReadCall::read_dir);
+    return is_empty ? std::optional(std::vector<FileInfo>()) : std::nullopt;
+  }
+  apply_list_options(*entries, options, location);
   return entries;
 }
 
@@ -107,17 +158,22 @@ bool ClientReader::try_tree(const Context& ctx, std::string_view path, const Tre
   if (!is_streamable || !resolve_cached(path, ClientOp::list, location)) return false;
   std::string dir;
   const char* last_dir = nullptr;  // the node directory from which `dir` was computed
-  return location.mount.file_system->try_tree(ctx, location.in_mount(), query.options, [&](const TreeNode& node) {
-    if (node.dir.data() != last_dir) {
-      last_dir = node.dir.data();
-      const Result<Path> absolute = Path::concat(location.mount.path, PathView::from_normal(node.dir));
-      dir = absolute ? absolute->text() : std::string(node.dir);
-    }
-    TreeNode translated = node;
-    translated.dir = dir;
-    location.apply_upstream_mode(translated);
-    return sink(translated);
-  });
+  bool is_plain = true;
+  const bool walked =
+      location.mount.file_system->try_tree(ctx, location.in_mount(), query.options, [&](const TreeNode& node) {
+        is_plain = !is_special_entry(node);
+        if (!is_plain) return false;
+        if (node.dir.data() != last_dir) {
+          last_dir = node.dir.data();
+          const Result<Path> absolute = Path::concat(location.mount.path, PathView::from_normal(node.dir));
+          dir = absolute ? absolute->text() : std::string(node.dir);
+        }
+        TreeNode translated = node;
+        translated.dir = dir;
+        location.apply_upstream_mode(translated);
+        return sink(translated);
+      });
+  return walked && is_plain;
 }
 
 std::optional<ClientError> ClientReader::try_not_found(const Context& ctx, std::string_view path, ReadCall call) {
@@ -126,7 +182,13 @@ std::optional<ClientError> ClientReader::try_not_found(const Context& ctx, std::
   if (call == ReadCall::stat) op = ClientOp::stat;
   ResolvedPath location;
   if (!resolve_cached(path, op, location)) return std::nullopt;
-  if (!location.mount.file_system->try_not_found(ctx, location.in_mount(), call)) return std::nullopt;
+  FileSystem& fs = *location.mount.file_system;
+  if (op == ClientOp::list) {  // check_failed_listing() has other results for these cases
+    if (lists_missing_as_empty(location)) return std::nullopt;
+    const auto stat = [&](PathView ancestor) { return fs.try_stat(ctx, ancestor); };
+    if (location.plugin() == "localfs" && is_below_file(location.in_mount(), stat)) return std::nullopt;
+  }
+  if (!fs.try_not_found(ctx, location.in_mount(), call)) return std::nullopt;
   return to_client_error(fail_at(ErrorCode::not_found, location.in_mount()).error(), location.plugin(), op);
 }
 
@@ -162,12 +224,60 @@ ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view p
   return to_client_result(std::move(info), location, ClientOp::stat);
 }
 
+ClientResult<FileInfo> ClientReader::stat_for_version(const Context& ctx, std::string_view path) {
+  constexpr int64_t kClockMarginNs = 50 * kNsPerMs;  // the clock of an object store may lag behind ours
+  ClientResult<FileInfo> info = stat(ctx, path);
+  if (!info || info->is_dir() || info->mtime_ns <= 0) return info;
+  // A time without a fraction comes from storage that counts whole seconds.
+  const bool counts_seconds = info->mtime_ns % kNsPerSec == 0;
+  const int64_t step_ns = counts_seconds ? kNsPerSec + kClockMarginNs : kNsPerMs;
+  // If the time is in the future, the clocks differ, and a whole step is enough.
+  const int64_t age_ns = std::max<int64_t>(0, Clock::system().wall_ns() - info->mtime_ns);
+  if (age_ns < step_ns) sleep_until(Deadline::in_ns(step_ns - age_ns));
+  return info;
+}
+
+// In S3, a directory without a marker disappears with its last file. OpenViking does not expect that, because its own
+// module lists every missing directory there as empty.
+bool ClientReader::lists_missing_as_empty(const ResolvedPath& location) const {
+  return is_openviking_ && location.plugin() == "s3fs";
+}
+
+ClientResult<void> ClientReader::check_failed_listing(const Context& ctx, const Error& error,
+                                                      const ResolvedPath& location) {
+  if (error.code != ErrorCode::not_found) return list_error(error, location);
+  if (lists_missing_as_empty(location)) return {};
+  const auto stat = [&](PathView ancestor) { return location.mount.file_system->stat(ctx, ancestor); };
+  if (location.plugin() != "localfs" || !is_below_file(location.in_mount(), stat)) return list_error(error, location);
+  return list_error(fail_at(ErrorCode::not_a_directory, location.in_mount()).error(), location);
+}
+
+bool ClientReader::follow_link(const Context& ctx, PathView path, FileInfo& info) {
+  Result<FileInfo> target = table_.stat(ctx, path);
+  // A link that leaves the mount, or that cannot be followed, stays as it is.
+  if (!target) return !is_absence(target.error().code);
+  target->name = std::move(info.name);
+  info = *std::move(target);
+  return true;
+}
+
 ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::string_view path,
                                                        const ListOptions& options) {
   ResolvedPath location;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto entries = table_.read_dir(ctx, location.path);
-  if (!entries) return list_error(entries.error(), location);
+  if (!entries) {
+    RAGFS_RETURN_IF_ERROR(check_failed_listing(ctx, entries.error(), location));
+    return {};
+  }
+  if (std::ranges::any_of(*entries, is_special_entry<FileInfo>)) {
+    for (FileInfo& info : std::exchange(*entries, {})) {
+      if (info.name == kCleanupMarkerName) continue;
+      const Result<Path> child = Path::join(location.path, info.name);
+      if (info.kind != FileKind::other || !child || follow_link(ctx, *child, info)) entries->push_back(std::move(info));
+    }
+    sort_entries(*entries);  // a link may have become a directory
+  }
   apply_list_options(*entries, options, location);
   return std::move(*entries);
 }
@@ -177,13 +287,20 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
   ResolvedPath location;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   std::vector<TreeEntry> entries;
-  const TreeOptions options = collecting_options(query, entries);
+  const TreeOptions options = collecting_options(query, entries, [&](TreeEntry& entry) {
+    if (entry.info.name == kCleanupMarkerName) return false;
+    return !PathView::is_normal(entry.path) || follow_link(ctx, PathView::from_normal(entry.path), entry.info);
+  });
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
     // With node_limit 0 the walk does not list the path, but a path that is not a directory must still be an error.
     // With level_limit 0 the path is never checked, whatever the node_limit.
-    if (auto listed = table_.read_dir(ctx, location.path); !listed) return list_error(listed.error(), location);
+    if (auto listed = table_.read_dir(ctx, location.path); !listed) {
+      RAGFS_RETURN_IF_ERROR(check_failed_listing(ctx, listed.error(), location));
+    }
   }
-  if (auto walked = table_.tree(ctx, location.path, options); !walked) return list_error(walked.error(), location);
+  if (auto walked = table_.tree(ctx, location.path, options); !walked) {
+    RAGFS_RETURN_IF_ERROR(check_failed_listing(ctx, walked.error(), location));
+  }
   for (TreeEntry& entry : entries) location.apply_upstream_mode(entry.info);
   return entries;
 }
@@ -193,6 +310,8 @@ ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view p
   ResolvedPath location;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto page = table_.glob(ctx, location.path, pattern, options);
+  if (!page && page.error().code == ErrorCode::not_found && lists_missing_as_empty(location)) page = GlobPage();
+  if (page) std::erase_if(page->entries, [](const GlobEntry& entry) { return entry.name == kCleanupMarkerName; });
   // The remaining steps only select the error that upstream raises. It reports a missing path before an invalid token.
   // GlobOptions treats an empty token as the first page, so that token is rejected here.
   if (has_token && options.token.empty()) {
@@ -216,6 +335,24 @@ ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view p
   return to_client_result(std::move(page), location, ClientOp::list);
 }
 
+Result<void> ClientReader::add_ignore_rules(const ResolvedPath& location, GlobalIgnore& ignore,
+                                            GrepOptions& options) const {
+  if (!location.mount.file_system->traits().ripgrep_semantics) return {};
+  for (const MountConfig& mount : instance_.mount_configs()) {
+    if (mount.path == location.mount.path.text()) options.obeys_ignore_files = mount.grep_obeys_ignore_files;
+  }
+  if (!options.obeys_ignore_files) return {};
+  RAGFS_ASSIGN_OR_RETURN(ignore, global_ignore_.read());
+  if (ignore.rules.empty()) return {};
+  for (const MountedBackend& mounted : instance_.backends()) {
+    const LocalRoot* const root = mounted.backend->services().local_root;
+    if (root == nullptr || mounted.path != location.mount.path.text()) continue;
+    ignore.mount_dir = root->path() + (root->path().ends_with('/') ? "" : "/");
+    options.global_ignore = &ignore;
+  }
+  return {};
+}
+
 ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std::string_view path,
                                                         GrepOptions options) {
   ResolvedPath location;
@@ -226,28 +363,13 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
     // A path that is invalid or outside all mounts contains no file, so it excludes nothing.
     options.exclude_path = is_valid ? std::string(excluded.path.text()) : std::string();
   }
-  Result<GlobalIgnore> ignore;
-  if (location.mount.file_system->traits().ripgrep_semantics) ignore = global_ignore_.read();
-  if (!ignore) return list_error(ignore.error(), location);
-  if (!ignore->rules.empty()) {
-    for (const MountedBackend& mounted : instance_.backends()) {
-      const LocalRoot* const root = mounted.backend->services().local_root;
-      if (root == nullptr || mounted.path != location.mount.path.text()) continue;
-      ignore->mount_dir = root->path() + (root->path().ends_with('/') ? "" : "/");
-      options.global_ignore = &*ignore;
-    }
-  }
-  std::vector<GrepMatch> matches;
-  uint64_t bytes = 0;
-  auto result = table_.grep(ctx, location.path, options, [&](GrepMatch&& match) {
-    bytes += match_bytes(match);
-    matches.push_back(std::move(match));
-    return bytes <= kMaxCollectedMatchBytes;
-  });
-  if (bytes > kMaxCollectedMatchBytes) {
-    result =
-        fail(ErrorCode::invalid_operation, "the matches exceed 256 MiB; set node_limit or request fewer context lines");
-  }
+  GlobalIgnore ignore;
+  if (auto added = add_ignore_rules(location, ignore, options); !added) return list_error(added.error(), location);
+  MatchCollector found;
+  auto result =
+      table_.grep(ctx, location.path, options, [&](GrepMatch&& match) { return found.add(std::move(match)); });
+  if (!found.check_size()) result = found.check_size();
+  std::vector<GrepMatch> matches = std::move(found.matches());
   // If `path` is within exclude_path, MountTable::grep() succeeds without checking that `path` exists. Any empty result
   // with an exclude_path may be that case, so it also gets the stat below.
   const bool all_excluded = !options.exclude_path.empty() && matches.empty();
@@ -257,6 +379,57 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
   if (!info && location.plugin() == "localfs") return list_error(info.error(), location);
   if (result) return matches;
   return list_error(result.error(), location);
+}
+
+ClientResult<FileMatches> ClientReader::grep_files(const Context& ctx, std::span<const std::string> paths,
+                                                   GrepOptions options) {
+  const uint64_t limit = options.node_limit.value_or(UINT64_MAX);
+  if (limit == 0) return {};
+  if (const auto pattern = LinePattern::compile(options.pattern, options.case_insensitive); !pattern) {
+    return std::unexpected(to_client_error(pattern.error(), "", ClientOp::list));
+  }
+  std::vector<std::string_view> given;
+  std::deque<ResolvedPath> locations;  // a deque, because the elements must not move
+  std::vector<NamedFiles> groups;
+  for (const std::string& path : paths) {
+    const std::string_view name = std::string_view(path).substr(path.rfind('/') + 1);
+    if (is_internal_name(name) || name == kCleanupMarkerName) continue;
+    given.push_back(path);
+    ResolvedPath& location = locations.emplace_back();
+    if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) {
+      if (resolved.error().type == "AGFSNotFoundError") continue;  // no file can have this name
+      return std::unexpected(std::move(resolved.error()));
+    }
+    const std::string_view label = location.in_mount().text().substr(1);
+    if (groups.empty() || groups.back().mount.path != location.mount.path || groups.back().indexes.contains(label)) {
+      groups.emplace_back().mount = location.mount;
+    }
+    groups.back().in_mount.push_back(location.in_mount());
+    groups.back().indexes.emplace(label, given.size() - 1);
+  }
+
+  MatchCollector found;
+  size_t last_index = 0;
+  const UnreadableSink on_unreadable = options.on_unreadable;
+  for (const NamedFiles& group : groups) {
+    const auto index_of = [&](std::string_view label) { return group.indexes.at(label); };
+    options.files = group.in_mount;
+    if (options.node_limit) options.node_limit = limit - found.matches().size();
+    options.on_unreadable = [&](PathView file) {
+      if (on_unreadable) on_unreadable(locations[index_of(file.text().substr(1))].path);
+    };
+    Result<void> searched = group.mount.file_system->grep(ctx, PathView(), options, [&](GrepMatch&& match) {
+      last_index = index_of(match.file);
+      match.file = given[last_index];
+      return found.add(std::move(match));
+    });
+    if (searched) searched = found.check_size();
+    if (!searched) {
+      return std::unexpected(to_client_error(searched.error(), group.mount.file_system->traits().type, ClientOp::list));
+    }
+    if (found.matches().size() == limit) return FileMatches{std::move(found.matches()), last_index + 1};
+  }
+  return FileMatches{std::move(found.matches()), given.size()};
 }
 
 template <typename T, typename Batch>
@@ -306,6 +479,7 @@ ClientResult<std::vector<AgentEntry>> ClientReader::list_with_abstracts(const Co
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto entries = ragfs::list_with_abstracts(table_, ctx, location.path, options);
   if (!entries) return list_error(entries.error(), location);
+  std::erase_if(*entries, [](const AgentEntry& entry) { return entry.info.name == kCleanupMarkerName; });
   for (AgentEntry& entry : *entries) location.apply_upstream_mode(entry.info);
   return *std::move(entries);
 }

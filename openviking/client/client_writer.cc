@@ -47,6 +47,12 @@ Context without_cache(Context ctx) {
   return ctx;
 }
 
+// Matches /local/ACCOUNT/user/USER/GLOBAL_POLICY.md. OpenViking checks each write of that file as a whole document.
+bool is_user_policy(PathView path) {
+  return path.depth() == 5 && path.name() == "GLOBAL_POLICY.md" && path.parent().parent().name() == "user" &&
+         path.text().starts_with("/local/");
+}
+
 }  // namespace
 
 template <typename Operation>
@@ -79,6 +85,30 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   const bool is_encrypted = location.mount.file_system->traits().encrypted;
   const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
   return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));
+}
+
+ClientResult<uint64_t> ClientWriter::append(const Context& ctx, std::string_view path, std::string_view data) {
+  ResolvedPath location;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::write, location));
+  if (is_user_policy(location.path)) {
+    return fail_with("AGFSNotSupportedError",
+                     fmt::format("not supported: cannot append to {}; write the whole policy", location.path.text()));
+  }
+  if (is_guard_path(location.in_mount())) {
+    return std::unexpected(to_client_error(fail_reserved(location.path).error(), "", ClientOp::other));
+  }
+  FileSystem& fs = *location.mount.file_system;
+  // A missing file is reported before its lock is taken, because a lock file in S3 would create its directory.
+  if (creates_parents(ctx, location) && ctx.lease_ref.empty()) {
+    const auto existing = stat_confirming(Unusual::absence, fs, ctx, location.in_mount());
+    if (timed_out(existing)) return timeout_error(existing);
+    if (!existing && is_missing(existing.error())) return not_found_error(path);
+  }
+  RAGFS_ASSIGN_OR_RETURN(auto guard,
+                         locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::write, /*make_parents=*/false));
+  RAGFS_RETURN_IF_ERROR(to_client_result(fs.write(guard.bound(ctx), location.in_mount(), data, 0, WriteFlag::append),
+                                         location, ClientOp::write));
+  return data.size();
 }
 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {

@@ -29,6 +29,8 @@ class ClientWriter {
       : table_(table), resolver_(table), path_locks_(path_locks), locks_(locks) {}
 
   ClientResult<uint64_t> write(const Context& ctx, std::string_view path, std::string_view data);
+  // The file must exist.
+  ClientResult<uint64_t> append(const Context& ctx, std::string_view path, std::string_view data);
   ClientResult<void> create(const Context& ctx, std::string_view path);
   ClientResult<void> touch(const Context& ctx, std::string_view path);
   ClientResult<void> mkdir(const Context& ctx, std::string_view path, uint32_t mode);

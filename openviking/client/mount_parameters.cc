@@ -42,6 +42,8 @@ class MountParameters {
     used_.push_back(key);
     if (check_integer(key)) value = peek(key).get<int64_t>();
   }
+  // For parameters that need no setting and no warning.
+  void accept(const OptionNames& keys) { used_.insert(used_.end(), keys.begin(), keys.end()); }
   // Reads parameters that have the name and meaning of a configuration key. `section` describes `*owner`.
   void read_fields(const Section& section, void* owner, const OptionNames& keys) {
     for (const Field& field : section.fields) {
@@ -125,6 +127,7 @@ void parse_queuefs(MountParameters& in, bool has_runtime, QueueSection& queue) {
     if (!feature::kRedis.built) in.reject(feature::kRedis.missing_message());
     if (!has_runtime) in.reject("queuefs backend=cache requires a configured CacheRuntime provider");
     queue.in_redis = true;
+    in.accept({"instance"});  // ClientMounts reads it
     if (in.peek("service_name").is_null()) return;
     if (!in.peek("service_name").is_string()) in.reject("service_name must be a string");
     in.read("service_name", queue.service_name.emplace("None"));  // upstream takes even that name literally
@@ -237,8 +240,10 @@ void parse_backups(MountParameters& in, MountConfig& mount) {
   read_option("trash_days", static_cast<int64_t>(kMaxTrashDays), mount.backup_trash_days);
   // The other keys configure upstream's log.
   const Json defaults = {{"provider", "filesystem"}, {"initial_partitions", 16}, {"checkpoint_interval_secs", 86'400}};
-  warn_unless_used(backups, "backups option ", {"items", "service_name", "compare_ms", "trash_days"}, defaults,
-                   in.warnings());
+  // The mirror always copies the existing files, as `reconcile_existing_data` requests.
+  warn_unless_used(backups, "backups option ",
+                   {"items", "service_name", "compare_ms", "trash_days", "reconcile_existing_data", "instance"},
+                   defaults, in.warnings());
 }
 
 }  // namespace
@@ -256,6 +261,8 @@ Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, 
   if (parameters.contains("backups")) parse_backups(in, mount);
   if (type == "localfs") {
     in.read("local_dir", mount.local_dir);
+    in.read("grep_respect_ignore_files", mount.grep_obeys_ignore_files);
+    in.accept({"parallel_grep", "parallel_stat"});  // hints for a network volume, which the backend detects itself
     if (mount.local_dir.empty()) in.reject("local_dir is required in configuration", ErrorCode::plugin);
   } else if (type == "queuefs") {
     parse_queuefs(in, has_runtime, mount.queue);

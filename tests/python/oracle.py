@@ -48,6 +48,8 @@ def normalised(value, work: str):
         out = {}
         for key in sorted(value, key=str):
             item = value[key]
+            if key == "timestamp_version" or (key == "size" and "line" in value):
+                continue  # OpenViking 0.5.2 lacks these keys; results_test.py checks them
             if key == "matches":  # the order of files is not defined
                 item = sorted(item, key=lambda match: (match["file"], match["line"]))
             if key == "size" and value.get("isDir"):

@@ -45,6 +45,7 @@ THROWS = {
 # Sleeps that no pause point or condition variable can replace.
 SLEEPS = {
     "ragfs/base/sleep.h": "defines the sleeps",
+    "openviking/client/client_reader.cc": "waits until a write would get a later modification time",
     "plugins/host/main.cc": "backoff after a failed poll()",
     "ragfs/backends/local/deferred_closer.cc": "collects the files of a burst without being woken for each",
     "ragfs/backends/local/directory_editor.cc": "nothing reports the last close of a removed file",

@@ -16,6 +16,7 @@ class _FileInfo(TypedDict):
     mode: int
     modTime: str
     isDir: bool
+    timestamp_version: int
 
 class _TreeEntry(TypedDict):
     path: str
@@ -71,6 +72,7 @@ class RAGFSBindingClient(metaclass=_Pybind11Type):
         max_retries: int = 3,
         ctx: _Context = None,
     ) -> str: ...
+    def append(self, path: str, data: bytes | bytearray | memoryview | Sequence[int], ctx: _Context = None) -> str: ...
     def create(self, path: str, ctx: _Context = None) -> dict[str, Any]: ...
     def touch(self, path: str, ctx: _Context = None) -> dict[str, Any]: ...
     def mkdir(self, path: str, mode: str = "755", ctx: _Context = None) -> dict[str, Any]: ...
@@ -93,6 +95,20 @@ class RAGFSBindingClient(metaclass=_Pybind11Type):
         ctx: _Context = None,
         before_context: int = 0,
         after_context: int = 0,
+        max_threads: int | None = None,
+        files_with_matches: bool = False,
+    ) -> dict[str, Any]: ...
+    def grep_files(
+        self,
+        paths: Sequence[str],
+        pattern: str,
+        case_insensitive: bool = False,
+        node_limit: int | None = None,
+        ctx: _Context = None,
+        before_context: int = 0,
+        after_context: int = 0,
+        max_threads: int | None = None,
+        files_with_matches: bool = False,
     ) -> dict[str, Any]: ...
     def tree_directory(
         self,

@@ -56,7 +56,7 @@ GrepStyle style_of(const GrepOptions& options, const FileSystemTraits& traits) {
   const bool ripgrep = traits.ripgrep_semantics && options.decoder == nullptr;
   return {.skip_hidden = options.filter ? !options.filter->hidden : ripgrep,
           .text_only = options.filter || ripgrep,
-          .ignore_files = options.filter ? !options.filter->no_ignore : ripgrep,
+          .ignore_files = options.filter ? !options.filter->no_ignore : ripgrep && options.obeys_ignore_files,
           .skip_unreadable = ripgrep,
           .as_upstream = !options.filter};
 }
@@ -105,6 +105,7 @@ class FileSelector {
 
   bool should_skip(const WalkItem& item) {
     if (is_excluded(item.path) || (options_.decoder != nullptr && item.path == options_.decoder->unlisted)) return true;
+    if (style_.as_upstream && item.info->name == kCleanupMarkerName) return true;
     // As in ripgrep, a file that a "!" rule includes is searched even if it is hidden.
     const IgnoreRules::Verdict verdict =
         style_.ignore_files ? ignore_verdict(item.path, item.info->is_dir()) : IgnoreRules::Verdict::none;
@@ -212,9 +213,10 @@ class Grep {
   Result<void> run() {
     FileSelector selector(source_, root_, options_, style_, budget_);
     if (matches_left_ == 0 || selector.is_excluded(root_)) return {};
+    if (!options_.files.empty()) return traits_.files == FileModel::consumed ? Result<void>() : search_named_files();
     const Result<FileInfo> info = source_.fs().stat(ctx_, root_);
     if (!info || traits_.files == FileModel::consumed) return drop_value(info);
-    if (!info->is_dir()) return drop_value(search(root_));
+    if (!info->is_dir()) return drop_value(search({Path(root_), info->size}));
     // The queued files come before the directory that the walk reports or fails at, and may end the search.
     const UnreadableSink in_order = [this](PathView dir) {
       if (flush()) on_unreadable_(dir);
@@ -230,6 +232,24 @@ class Grep {
   struct QueuedFile : GrepFile {
     bool is_batched = false;
   };
+
+  Result<void> search_named_files() {
+    constexpr size_t kStatsPerBatch = 256;
+    for (std::span<const PathView> rest = options_.files; !rest.empty() && outcome_.value_or(false);) {
+      const std::span<const PathView> batch = rest.first(std::min(rest.size(), kStatsPerBatch));
+      rest = rest.subspan(batch.size());
+      std::vector<Result<FileInfo>> infos = source_.fs().stat_many(ctx_, batch);
+      for (size_t i = 0; i < batch.size() && outcome_.value_or(false); ++i) {
+        if (infos[i]) {
+          if (infos[i]->kind == FileKind::file) add({Path(batch[i]), infos[i]->size});
+        } else if (!is_absence(infos[i].error().code) && flush()) {  // the earlier files may end the search
+          RAGFS_RETURN_IF_ERROR(skip_or_fail(batch[i], std::move(infos[i].error())));
+        }
+      }
+    }
+    flush();
+    return drop_value(outcome_);
+  }
 
   // The methods up to search_queue() return false if the search has ended; see outcome_.
   bool add(GrepFile file) {
@@ -262,7 +282,7 @@ class Grep {
 
   bool enqueue(GrepFile file) {
     if (queue_.empty() && (file.matches || batch_files_ == 0)) {
-      outcome_ = file.matches ? emit(file) : search(file.path);
+      outcome_ = file.matches ? emit(file) : search(file);
       return outcome_.value_or(false);
     }
     const bool is_rejected = traits_.is_unlistable(file.path);  // read alone, for its error
@@ -287,9 +307,9 @@ class Grep {
     auto content = contents.begin();
     for (QueuedFile& file : files) {
       if (file.is_batched) {
-        outcome_ = search(file.path, std::move(*content++));
+        outcome_ = search(file, std::move(*content++));
       } else {
-        outcome_ = file.matches ? emit(file) : search(file.path);
+        outcome_ = file.matches ? emit(file) : search(file);
       }
       if (!outcome_.value_or(false)) break;
     }
@@ -311,13 +331,20 @@ class Grep {
   }
 
   // Searches one file. `whole` is the result of reading it, if that was done. Returns false if the search should stop.
-  Result<bool> search(PathView path, std::optional<Result<Bytes>> whole = {}) {
+  Result<bool> search(const GrepFile& file, std::optional<Result<Bytes>> whole = {}) {
+    const PathView path = file.path;
     if (options_.decoder != nullptr) {  // it needs the whole file
       if (!whole) whole = source_.read(path, 0, 0);
+      const bool was_read = whole->has_value();
       whole = decode_stored(options_, path, *std::move(whole));
+      if (was_read && !*whole && !options_.files.empty() && on_unreadable_) {
+        on_unreadable_(path);
+        return true;
+      }
     }
-    LineSearch search(pattern_, line_options_, label_of(path), matches_left_, sink_, budget_);
-    RAGFS_RETURN_IF_ERROR(feed_chunks(search, path, whole));
+    const uint64_t max_matches = options_.first_match_only ? 1 : matches_left_;
+    LineSearch search(pattern_, line_options_, label_of(path), max_matches, sink_, budget_);
+    RAGFS_RETURN_IF_ERROR(feed_chunks(search, file, whole));
     search.finish();
     if (!budget_.ok()) return std::unexpected(budget_.error(path.text(), kCostlyPattern));
     if (const std::string_view limit = search.exceeded_limit(); !limit.empty()) {
@@ -327,17 +354,30 @@ class Grep {
     return matches_left_ > 0 && !search.stopped();
   }
 
-  Result<void> feed_chunks(LineSearch& lines, PathView path, const std::optional<Result<Bytes>>& whole) {
+  Result<void> feed_chunks(LineSearch& lines, const GrepFile& file, const std::optional<Result<Bytes>>& whole) {
+    const PathView path = file.path;
     uint64_t offset = 0;
     while (true) {
       if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
       Result<Bytes> chunk = read_chunk(path, offset, whole);
       if (!chunk) return skip_or_fail(path, std::move(chunk.error()));
+      if (offset == 0) {
+        Result<uint64_t> size = whole ? (*whole)->size() : size_of(file, chunk->size());
+        if (!size) return skip_or_fail(path, std::move(size.error()));
+        lines.set_file_size(*size);
+      }
       searched_bytes_ += chunk->size();
       const bool wants_more = lines.feed(chunk->view());
       if (!wants_more || chunk->size() < kChunkBytes) return {};
       offset += chunk->size();
     }
+  }
+
+  Result<uint64_t> size_of(const GrepFile& file, uint64_t first_chunk_bytes) {
+    if (first_chunk_bytes < kChunkBytes) return first_chunk_bytes;
+    if (file.listed_bytes >= kChunkBytes) return file.listed_bytes;
+    RAGFS_ASSIGN_OR_RETURN(const FileInfo info, source_.fs().stat(ctx_, file.path));
+    return info.size;
   }
 
   Result<Bytes> read_chunk(PathView path, uint64_t offset, const std::optional<Result<Bytes>>& whole) {

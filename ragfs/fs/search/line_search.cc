@@ -154,7 +154,7 @@ void LineSearch::process_line(std::string_view raw) {
   for (GrepMatch& match : pending_) match.after.push_back({line_number_, std::string(raw)});
   if (!stopped_ && found_ < max_matches_ && pattern_.matches(raw, budget_)) {
     ++found_;
-    pending_.push_back({label_, line_number_, std::string(raw), {before_.begin(), before_.end()}, {}});
+    pending_.push_back({label_, line_number_, std::string(raw), {before_.begin(), before_.end()}, {}, file_size_});
     pending_bytes_ += match_bytes(pending_.back());
   }
   if (options_.before_context > 0) {

@@ -45,6 +45,8 @@ class LineSearch {
   LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t max_matches,
              const GrepSink& sink, SearchBudget& budget);
 
+  // Sets GrepMatch::file_size of the later matches.
+  void set_file_size(uint64_t bytes) { file_size_ = bytes; }
   // Searches the lines that `bytes` completes. Returns false if no more input is needed. The first chunk must be at
   // least 64 KiB or the whole file, for detecting binary files and byte order marks.
   bool feed(std::string_view bytes);
@@ -75,6 +77,7 @@ class LineSearch {
   const GrepSink& sink_;
   SearchBudget& budget_;
 
+  uint64_t file_size_ = 0;
   bool started_ = false;
   bool binary_ = false;  // a NUL was found
   bool ended_ = false;   // no further line is searched

@@ -109,7 +109,9 @@ void ParallelSearch::run_task(Task& task, const Context& ctx, const LinePattern&
       if (!budget.spend(0) || is_interrupted()) break;
       const std::optional<Bytes> content = read(ctx, file);
       if (!content) continue;
-      LineSearch search(pattern, line_options_, "", options_.node_limit.value_or(UINT64_MAX), collect, budget);
+      const uint64_t max_matches = options_.first_match_only ? 1 : options_.node_limit.value_or(UINT64_MAX);
+      LineSearch search(pattern, line_options_, "", max_matches, collect, budget);
+      search.set_file_size(content->size());
       search.feed(content->view());
       search.finish();
       if (search.stopped() || !budget.ok()) break;

@@ -392,6 +392,8 @@ void RequestGroup::on_transient_error(PendingRequest& pending, const S3Response&
 
   Error error = error_of(response, describe_request(pending.request), endpoint_->config);
   error.code = is_busy || is_refusal ? ErrorCode::io : ErrorCode::network;
+  // The Python module raises another exception for throttling, which it recognizes by this errno.
+  if (response.status == 429 || is_slow_down(response)) error.sys_errno = EREMOTEIO;
   retry_or_fail(pending, end, std::move(error), retry_after_ms(response.http));
 }
 

@@ -55,6 +55,10 @@ std::optional<ErrorDiagnosis> diagnose_setup(const S3Response& response, std::st
   if (code == "NoSuchBucket") {
     return ErrorDiagnosis{ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket)};
   }
+  // Ceph reports an exceeded quota with the status 403.
+  if (code.ends_with("QuotaExceeded") || code == "EDQUOT") {
+    return ErrorDiagnosis{ErrorCode::full, "delete files or raise the quota", EDQUOT};
+  }
   if (const std::string variable = status == 403 ? unset_key_variable(config) : ""; !variable.empty()) {
     return ErrorDiagnosis{ErrorCode::permission_denied, fmt::format("set the environment variable {}", variable)};
   }
@@ -84,7 +88,7 @@ ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view cod
   if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName") {
     return {ErrorCode::invalid_path};
   }
-  if (code == "EntityTooLarge" || code.ends_with("QuotaExceeded") || response.status == 507) return {ErrorCode::full};
+  if (code == "EntityTooLarge" || response.status == 507) return {ErrorCode::full};
   if (response.is_not_implemented()) return {ErrorCode::not_supported};
   // A HEAD of an invalid name gives no reason. Any client can cause this, so it must not count as a failing store.
   if (response.status == 400 && operation == "HEAD") return {.code = ErrorCode::io, .sys_errno = EINVAL};
