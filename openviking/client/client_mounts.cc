@@ -104,6 +104,25 @@ std::string_view consistency_mode(const CacheReport& cache, const std::string& p
   return mount != cache.mounts.end() && mount->coordination ? mode_name(mount->coordination->mode) : "uncached";
 }
 
+// Opens a queuefs in one of OpenViking's cache providers: in Redis, or through a shared library that executes the Redis
+// commands. The Instance has a client only for the Redis of a configuration without named instances.
+Result<std::shared_ptr<Backend>> open_provider_queues(const Instance& instance, const Options& options,
+                                                      const nlohmann::json& parameters, MountConfig& config) {
+  if (options.cache_instances.empty() && options.has_redis()) return instance.open_backend(config);
+  Result<CacheConfig> provider = options.runtime.value_or(CacheConfig());
+  if (!options.cache_instances.empty()) {
+    const nlohmann::json name = parameters.value("instance", nlohmann::json("default"));
+    const auto found = options.cache_instances.find(name.is_string() ? name.get<std::string>() : name.dump());
+    if (found == options.cache_instances.end()) {
+      return fail(ErrorCode::config, fmt::format("queuefs instance {} is not in cache.instances; add it", name.dump()));
+    }
+    provider = found->second;
+  }
+  RAGFS_RETURN_IF_ERROR(provider);
+  config.queue.through_library = provider->provider != "redis";
+  return open_backend(config, *provider);
+}
+
 }  // namespace
 
 ClientMounts::ClientMounts(Instance& instance, const Options& options, std::function<void()> changed)
@@ -121,7 +140,11 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   if (config.supports_exclusive()) config.exclusive = instance_.config().python.exclusive;
   config.is_openviking_storage = config.path == "/local";
   RAGFS_ASSIGN_OR_RETURN(const Durability durability, parse_durability(config.durability));
-  RAGFS_ASSIGN_OR_RETURN(const auto ignored, parse_mount_parameters(parameters, options_.runtime.has_value(), config));
+  const bool has_runtime = options_.runtime || !options_.cache_instances.empty();
+  RAGFS_ASSIGN_OR_RETURN(const auto ignored, parse_mount_parameters(parameters, has_runtime, config));
+  // OpenViking recommends `cache_enabled: false` for several servers, because its own cache hides their writes from
+  // each other. Ours shows those writes at once, so it stays on.
+  if (options_.is_openviking && config.is_openviking_storage && config.type == "s3fs") config.cache = caches_;
   if (parameters.value("exclusive", nlohmann::json()) == true && instance_.config().cache.shared) {
     return fail(ErrorCode::config, "exclusive has no effect with cache.shared; remove one of them");
   }
@@ -131,12 +154,9 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
     const auto snapshots = snapshot_directory(config, options_.git.s3->bucket, options_.git.s3->prefix);
     if (snapshots) config.bypass_prefixes.push_back(*snapshots);
   }
-  // `in_redis` means that a queuefs keeps its queues in OpenViking's cache provider, `options_.runtime`. It is set only
-  // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared
-  // library that executes the Redis commands. The Instance does not have the settings of that library.
-  config.queue.through_library = config.queue.in_redis && !options_.has_redis();
-  RAGFS_ASSIGN_OR_RETURN(auto backend, config.queue.through_library ? open_backend(config, *options_.runtime)
-                                                                    : instance_.open_backend(config));
+  RAGFS_ASSIGN_OR_RETURN(auto backend, config.queue.in_redis
+                                           ? open_provider_queues(instance_, options_, parameters, config)
+                                           : instance_.open_backend(config));
   const FileSystemTraits& traits = backend->traits();
   // Insufficient durability is an error only if this mount requested the level. For the client's default level, warn if
   // the backend names a cause, such as PostgreSQL with fsync=off. Backends without one, such as memfs, get no warning.

@@ -27,8 +27,10 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   if (!config.is_object()) return warnings;
   const auto section = [&](const char* name) { return config.value(name, Json::object()); };
   const Json none = Json::object();
-  warn_unless_used(config, "", {"service_name", "cache", "pathlock", "log", "git", "encryption"}, none, warnings);
-  warn_unless_used(section("log"), "log.", {"level", "output"}, none, warnings);
+  // `coordination` and `log.format` configure the module that OpenViking bundles.
+  warn_unless_used(config, "", {"service_name", "cache", "pathlock", "coordination", "log", "git", "encryption"}, none,
+                   warnings);
+  warn_unless_used(section("log"), "log.", {"level", "output", "format"}, none, warnings);
   warn_unless_used(section("encryption"), "encryption.", {"root_key", "provider_type"}, none, warnings);
 
   // Which keys of `cache` are used depends on two switches. `enabled` turns on the caching of files. `runtime_enabled`
@@ -37,9 +39,13 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   const Json cache = section("cache");
   const bool enabled = cache.value("enabled", Json()) == true;
   const Json provider = cache.value("provider", Json());
-  OptionNames used = {"enabled", "runtime_enabled"};
+  OptionNames used = {"enabled", "runtime_enabled", "shared_redis_ttl_seconds"};
   if (enabled) used.emplace_back("traversal_mode");
-  if (enabled || cache.value("runtime_enabled", Json()) == true) {
+  if (cache.contains("instances") || cache.contains("cachefs")) {
+    used.insert(used.end(), {"instances", "cachefs"});
+    warn_unless_used(cache.value("cachefs", none), "cache.cachefs.",
+                     {"enabled", "instance", "service_name", "shared_redis_ttl_seconds"}, none, warnings);
+  } else if (enabled || cache.value("runtime_enabled", Json()) == true) {
     used.emplace_back("provider");
     if (provider.is_null() || provider == "redis") used.emplace_back("redis");
     if (provider == "dynamic") used.emplace_back("dynamic");

@@ -16,6 +16,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/json_document.h"
 #include "ragfs/config/node.h"
+#include "ragfs/config/ov_cache.h"
 #include "ragfs/config/ov_conf.h"
 #include "ragfs/config/overlay.h"
 #include "ragfs/runtime/setup/factories.h"
@@ -38,6 +39,7 @@ std::unexpected<ClientError> upstream_error(const OvConfError& error, const Json
   if (key.starts_with("encryption")) return bad_config("Invalid encryption config: " + error.message);
   if (key.starts_with("storage.agfs.pathlock")) {
     if (name == "pathlock") return bad_value("pathlock config must be an object");
+    if (name == "instance" || (value == "cache" && has_ov_instances(conf))) return bad_value(error.message);
     if (name == "lock_expire_secs") return bad_value("pathlock.lock_expire_secs must be finite and >= 1.0");
     if (name != "provider") return bad_value("pathlock.lock_timeout_secs must be a finite non-negative number");
     if (value != "cache") {
@@ -47,6 +49,7 @@ std::unexpected<ClientError> upstream_error(const OvConfError& error, const Json
                                        : "top-level cache config is required for cache-backed PathLock");
   }
   if (key == "cache" || name == "cachefs") return bad_cache("cache and cachefs must be objects");
+  if (key.starts_with("cache.instances")) return bad_cache(error.message);
   if (name == "provider") return bad_cache("unsupported cache.provider: " + value + "; expected redis or dynamic");
   if (name == "library" && value.empty()) return bad_cache("cache dynamic provider library must not be empty");
   if (name == "max_file_size_bytes") return bad_cache("max_file_size_bytes must be a positive integer");
@@ -75,36 +78,78 @@ ClientResult<JsonDocument> load_ov_conf(const std::string& path, const Json& sec
       fmt::format("Invalid {} config: failed to parse OpenViking config {}", section, conf.error().message));
 }
 
-// The constructor's cache section joins three sections of ov.conf, and has the parameters under the provider's name:
-//   {"enabled": true, "runtime_enabled": true, "max_file_size_bytes": 1024, "provider": "redis", "redis": {...}}
-ClientResult<void> replace_cache(Json section, JsonDocument& conf) {
-  if (!section.is_object()) return bad_cache("binding cache config must be an object");
-  for (const std::string key : {"enabled", "runtime_enabled"}) {
-    if (!section[key].is_null() && !section[key].is_boolean()) return bad_cache(key + " must be a boolean");
-  }
-  if (section["provider"].is_null()) section["provider"] = "redis";
-  if (!section["provider"].is_string()) return bad_cache("provider must be a string");
-  const auto provider = section["provider"].get<std::string>();
-  const bool is_used = section["enabled"] == true || section["runtime_enabled"] == true;
-  if (is_used && provider != "redis" && provider != "dynamic" && !section[provider].empty()) {
+// Converts {"provider": "redis", "redis": {...}} to a provider section of ov.conf (ov_cache.h).
+ClientResult<Json> provider_section_of(Json given, bool is_used) {
+  if (!given.is_object()) return bad_cache("each of cache.instances must be an object");
+  if (given["provider"].is_null()) given["provider"] = "redis";
+  if (!given["provider"].is_string()) return bad_cache("provider must be a string");
+  const auto provider = given["provider"].get<std::string>();
+  if (is_used && provider != "redis" && provider != "dynamic" && !given[provider].empty()) {
     return bad_cache(fmt::format("the parameters of provider {} belong in the file that RAGFS_CONFIG names", provider));
   }
-  if (!is_used && conf.at("storage.agfs.pathlock.provider") == "cache") {
-    return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
-  }
   // OpenViking omits the unknown keys of ov.conf from this section, so one that remains is the caller's mistake.
-  if (provider == "redis" && section[provider].is_object()) {
-    for (const auto& entry : section[provider].items()) {
+  if (provider == "redis" && given[provider].is_object()) {
+    for (const auto& entry : given[provider].items()) {
       if (std::ranges::count(ov_redis_keys(), entry.key()) == 0)
         return bad_cache("unsupported cache.redis field: " + entry.key());
     }
   }
-  conf.replace("cache.provider", provider);
-  conf.replace("cache.params", section[provider]);
-  // `runtime_enabled` makes the provider available for queues and locks, even if it holds no files.
-  conf.replace("storage.agfs.queuefs.backend", is_used ? "cache" : "sqlite");
-  section["backend"] = section["enabled"] == true ? "cache" : "local";
-  conf.replace("storage.agfs.cachefs", std::move(section));
+  return Json{{"provider", provider}, {"params", given[provider]}};
+}
+
+ClientResult<Json> instances_section_of(const Json& given, bool is_used) {
+  if (!given.is_object()) return bad_cache("cache.instances must be an object");
+  Json instances = Json::object();
+  for (const auto& entry : given.items()) {
+    RAGFS_ASSIGN_OR_RETURN(instances[entry.key()], provider_section_of(entry.value(), is_used));
+  }
+  return Json{{"instances", std::move(instances)}};
+}
+
+// Returns the section `storage.agfs.cachefs` for the constructor's cache section.
+Json cachefs_section_of(const Json& section, const JsonDocument& conf) {
+  Json cachefs = section;
+  if (section.contains("cachefs")) cachefs.update(section["cachefs"]);
+  cachefs["backend"] = section.value("enabled", Json()) == true ? "cache" : "local";
+  if (!section.contains("runtime_enabled")) return cachefs;
+  // Later releases of OpenViking omit these keys, or pass the lifetime 0 in place of the file's. The file's values
+  // still apply, as they do in the command, because a prefix may protect data from being cached.
+  if (cachefs["shared_redis_ttl_seconds"] == 0) cachefs["shared_redis_ttl_seconds"] = nullptr;
+  for (const std::string key :
+       {"max_file_size_bytes", "traversal_mode", "bypass_prefixes", "shared_redis_ttl_seconds"}) {
+    if (cachefs[key].is_null()) cachefs[key] = conf.at("storage.agfs.cachefs." + key);
+  }
+  return cachefs;
+}
+
+// The constructor's cache section joins three sections of ov.conf, and has the parameters under the provider's name:
+//   {"enabled": true, "runtime_enabled": true, "max_file_size_bytes": 1024, "provider": "redis", "redis": {...}}
+// From OpenViking 0.5.6 on, it has this form:
+//   {"enabled": true, "runtime_enabled": true, "cachefs": {"instance": "a"}, "instances": {"a": {"provider": ...}}}
+ClientResult<void> replace_cache(const Json& section, JsonDocument& conf) {
+  if (!section.is_object()) return bad_cache("binding cache config must be an object");
+  bool is_used = false;
+  for (const std::string key : {"enabled", "runtime_enabled"}) {
+    const Json value = section.value(key, Json());
+    if (!value.is_null() && !value.is_boolean()) return bad_cache(key + " must be a boolean");
+    is_used = is_used || value == true;
+  }
+  if (!section.value("cachefs", Json::object()).is_object()) return bad_cache("cache.cachefs must be an object");
+  const bool has_instances = section.contains("instances") || section.contains("cachefs");
+  RAGFS_ASSIGN_OR_RETURN(Json cache, has_instances
+                                         ? instances_section_of(section.value("instances", Json::object()), is_used)
+                                         : provider_section_of(section, is_used));
+  if (!is_used && conf.at("storage.agfs.pathlock.provider") == "cache") {
+    return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
+  }
+  // `runtime_enabled` makes the provider available for queues and locks, even if it holds no files. It does not say
+  // which instance they use, and OpenViking also sets it for other purposes. A file with instances therefore decides,
+  // so that the command chooses the same instance for the invalidation log.
+  if (!is_used || !has_instances || !has_ov_instances(conf)) {
+    conf.replace("storage.agfs.queuefs.backend", is_used ? "cache" : "sqlite");
+  }
+  conf.replace("cache", std::move(cache));
+  conf.replace("storage.agfs.cachefs", cachefs_section_of(section, conf));
   return {};
 }
 
@@ -114,12 +159,12 @@ ClientResult<void> replace_sections(const Json& sections, JsonDocument& conf) {
   if (const auto pathlock = sections.find("pathlock"); pathlock != sections.end()) {
     if (!pathlock->is_object()) return bad_value("pathlock config must be an object");
     for (const auto& [key, value] : pathlock->items()) {
-      if (key == "provider" || key == "lock_expire_secs" || key == "lock_timeout_secs") continue;
-      return bad_value("unsupported pathlock field: " + key);
+      if (std::ranges::count(ov_pathlock_keys(), key) == 0) return bad_value("unsupported pathlock field: " + key);
     }
     conf.replace("storage.agfs.pathlock", *pathlock);
     conf.replace("storage.transaction", nullptr);
   }
+  if (sections.contains("coordination")) conf.replace("storage.agfs.coordination", sections["coordination"]);
   return sections.contains("cache") ? replace_cache(sections["cache"], conf) : ClientResult<void>();
 }
 
@@ -160,6 +205,7 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
 
 // OpenViking takes `.openviking.lock` only to protect an embedded vector store.
 bool uses_workspace_lock(const JsonDocument& conf) {
+  if (conf.is_explicit_null("storage.vectordb")) return false;
   const Json& backend = conf.at("storage.vectordb.backend");
   if (!backend.is_null() && backend != "local" && backend != "cuvs") return false;
   const Json& skips = conf.at("storage.skip_process_lock");
@@ -179,6 +225,7 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   options.cache_enabled = settings->files_use_provider;
   options.config.cache = config.cache;
   options.runtime = settings->runtime;
+  options.cache_instances = settings->instances;
   options.bypass_prefixes = config.cache.bypass_prefixes;
   options.cached_traversal = settings->cached_traversal;
   options.pathlock = config.pathlock;

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
@@ -29,6 +30,7 @@ struct Options {
   // OvSettings::runtime. RAGFS_CONFIG changes only `config.cache`, the provider for files. If `runtime->enabled`,
   // upstream RAGFS may cache files there, and each mutation invalidates those entries (upstream_cache.h).
   std::optional<CacheConfig> runtime;
+  std::map<std::string, Result<CacheConfig>> cache_instances;  // OvSettings::instances; a queue mount chooses one
   // Subtrees that OpenViking excludes from caching. Each applies as an absolute path and relative to every mount point.
   std::vector<std::string> bypass_prefixes;
   // OpenViking's `traversal_mode: cached_traversal`: grep reads through the cache (MountConfig::cached_grep).

@@ -7,6 +7,7 @@
 #include "ragfs/config/fields.h"
 #include "ragfs/config/json_document.h"
 #include "ragfs/config/node.h"
+#include "ragfs/config/ov_cache.h"
 #include "ragfs/config/ov_conf.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
@@ -20,8 +21,16 @@ Result<Config> parse_ov_conf(std::string_view text, const std::string& file, con
   if (!settings) return fail(ErrorCode::config, settings.error().message);
   settings->config.is_ov_conf = true;
   for (std::string& warning : ov_conf_warnings(conf)) settings->config.warnings.push_back(std::move(warning));
+  for (const auto& [name, instance] : settings->instances) {
+    if (!instance) settings->config.warnings.push_back(instance.error().message);
+  }
   if (complete) complete(settings->config);
   return std::move(settings->config);
+}
+
+Result<JsonDocument> read_ov_conf_again(const Config& config) {
+  RAGFS_ASSIGN_OR_RETURN(const std::string text, read_config_text(config.source));
+  return JsonDocument::parse(text, config.source);
 }
 
 }  // namespace
@@ -61,20 +70,23 @@ Result<Config> load_config(const std::string& file, MountsNeeded mounts, const C
 
 bool has_ov_queues_in_provider(const Config& config) {
   if (!config.is_ov_conf) return false;
-  const auto text = read_config_text(config.source);
-  if (!text) return true;
-  const Result<JsonDocument> conf = JsonDocument::parse(*text, config.source);
-  return !conf || conf->at("storage.agfs.queuefs.backend") == "cache";
+  const Result<JsonDocument> conf = read_ov_conf_again(config);
+  if (!conf) return true;
+  const std::string queues = ov_provider_section(*conf, OvService::queues);
+  return !queues.empty() && queues == ov_main_provider_section(*conf);
 }
 
-std::optional<CacheConfig> ov_queue_provider(const Config& config) {
-  return has_ov_queues_in_provider(config) ? ov_provider(config) : std::nullopt;
+std::optional<OvQueues> ov_queues(const Config& config) {
+  if (!config.is_ov_conf) return std::nullopt;
+  const Result<JsonDocument> conf = read_ov_conf_again(config);
+  const std::string section = conf ? ov_provider_section(*conf, OvService::queues) : "";
+  if (section.empty()) return std::nullopt;
+  return OvQueues{.provider = translate_ov_provider(*conf, section, config.cache.name_space),
+                  .is_named_instance = has_ov_instances(*conf)};
 }
 
 std::optional<CacheConfig> ov_provider(const Config& config) {
-  const auto text = read_config_text(config.source);
-  if (!text) return std::nullopt;
-  const Result<JsonDocument> conf = JsonDocument::parse(*text, config.source);
+  const Result<JsonDocument> conf = read_ov_conf_again(config);
   if (!conf) return std::nullopt;
   const auto settings = translate_ov_conf(*conf, OvScope::command);
   if (!settings) return std::nullopt;

@@ -33,9 +33,13 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
 // Whether `config` comes from an ov.conf that keeps OpenViking's queues in the cache provider. They are no mount of the
 // Config, so this reads the file again. Returns true if that fails.
 bool has_ov_queues_in_provider(const Config& config);
-// The settings of that provider, which `config` lacks if it holds only queues. Nothing if the file cannot be read.
-std::optional<CacheConfig> ov_queue_provider(const Config& config);
-// The same for any use of the provider; see OvSettings::runtime. `config` must come from an ov.conf.
+struct OvQueues {
+  Result<CacheConfig> provider;
+  bool is_named_instance = false;  // the file has the form of OpenViking 0.5.6 and later
+};
+// The provider that holds OpenViking's queues. Nothing if there is none, or if the file cannot be read.
+std::optional<OvQueues> ov_queues(const Config& config);
+// OvSettings::runtime, which `config` lacks unless it holds files. `config` must come from an ov.conf.
 std::optional<CacheConfig> ov_provider(const Config& config);
 
 }  // namespace ragfs

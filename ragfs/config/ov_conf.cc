@@ -4,7 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <array>
 #include <cctype>
 #include <utility>
 
@@ -12,6 +11,7 @@
 #include "ragfs/config/fields.h"
 #include "ragfs/config/json_document.h"
 #include "ragfs/config/null_prefix.h"
+#include "ragfs/config/ov_cache.h"
 #include "ragfs/config/ov_values.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/snapshot_directory.h"
@@ -25,19 +25,6 @@ using KeyNames = std::vector<std::string>;
 
 // OpenViking's defaults.
 constexpr const char* kOvServiceName = "openviking-server";
-constexpr int64_t kOvTtlSeconds = 3600;
-// The keys of `cache.params` that have the same name and meaning in RAGFS.
-constexpr std::array kSharedRedisKeys = {"mode",
-                                         "endpoints",
-                                         "username",
-                                         "password_env",
-                                         "master_name",
-                                         "sentinel_username",
-                                         "sentinel_password_env",
-                                         "db",
-                                         "pool_size",
-                                         "connect_timeout_ms",
-                                         "tls_insecure_skip_verify"};
 
 // Returns the full keys of the entries of `section` that are not in `known`.
 KeyNames other_keys(const JsonDocument& conf, const std::string& section, const KeyNames& known) {
@@ -72,24 +59,9 @@ std::string backup_parameters_key(const JsonDocument& conf, const std::string& i
   return key_path_in(item, backend.is_string() ? backend.get<std::string>() : "params");
 }
 
-// Returns the address that OpenViking's own module reads from `url`. Its default port for TLS is 6380.
-std::string ov_redis_endpoint(std::string_view url) {
-  std::string text = without_outer_spaces(url);
-  const size_t scheme_end = text.find("://");
-  if (scheme_end == std::string::npos) return text;
-  for (size_t i = 0; i < scheme_end; ++i)
-    text[i] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[i])));
-  if (!text.starts_with("redis")) return text;
-  for (const char last : {'/', ':'}) {
-    if (text.ends_with(last)) text.pop_back();
-  }
-  const bool has_port = text.rfind(':') > scheme_end && !text.ends_with(']');
-  return text.starts_with("rediss://") && !has_port ? text + ":6380" : text;
-}
-
-bool uses_ov_provider(const JsonDocument& conf) {
-  return conf.at("storage.agfs.cachefs.backend") == "cache" || conf.at("storage.agfs.queuefs.backend") == "cache" ||
-         conf.at("storage.agfs.pathlock.provider") == "cache" || conf.at("storage.agfs.backups.provider") == "cache";
+// The provider sections of the file (ov_cache.h), whether or not a service uses them.
+KeyNames all_provider_sections(const JsonDocument& conf) {
+  return has_ov_instances(conf) ? other_keys(conf, "cache.instances", {}) : KeyNames{"cache"};
 }
 
 // OpenViking keeps `${NAME}` as it is if the variable is not set. The depth of a JsonDocument bounds the recursion.
@@ -117,7 +89,7 @@ void warn_unless_known(const JsonDocument& conf, const std::string& section, con
 
 void check_s3_keys(const JsonDocument& conf, const std::string& section, bool is_backup, ParseReport& report) {
   KeyNames known = shared_s3_keys();
-  known.insert(known.end(), {"use_ssl", "access_key", "secret_key"});
+  known.insert(known.end(), {"use_ssl", "access_key", "secret_key", "cache_enabled"});
   warn_unless_known(conf, section, known, report);
   const std::string key = section + ".prefix";
   if (!conf.is_explicit_null(key)) return;
@@ -131,23 +103,30 @@ void check_s3_keys(const JsonDocument& conf, const std::string& section, bool is
 
 void warn_of_unknown_keys(const JsonDocument& conf, ParseReport& report) {
   const std::string agfs = "storage.agfs.";
-  warn_unless_known(conf, agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"},
-                    report);
-  warn_unless_known(conf, agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"}, report);
+  warn_unless_known(
+      conf, agfs + "cachefs",
+      {"backend", "instance", "shared_redis_ttl_seconds", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"},
+      report);
+  warn_unless_known(conf, agfs + "pathlock", ov_pathlock_keys(), report);
   if (conf.at(agfs + "backend") == "s3") check_s3_keys(conf, agfs + "s3", /*is_backup=*/false, report);
   for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {
     const std::string item = fmt::format("{}backups.items.{}", agfs, i);
     const std::string params = backup_parameters_key(conf, item);
     warn_unless_known(conf, item, {"name", "backend", params.substr(item.size() + 1), "encryption"}, report);
     if (conf.at(item + ".backend") == "s3") check_s3_keys(conf, params, /*is_backup=*/true, report);
-    if (conf.at(item + ".backend") == "local") warn_unless_known(conf, params, {"workspace"}, report);
+    const bool is_local = conf.at(item + ".backend") == "local" || conf.at(item + ".backend") == "local_to_nas";
+    if (is_local) warn_unless_known(conf, params, {"workspace"}, report);
   }
-  warn_unless_known(conf, "cache", {"provider", "params"}, report);
-  if (conf.at("cache.provider") == "redis") warn_unless_known(conf, "cache.params", ov_redis_keys(), report);
+  if (has_ov_instances(conf)) warn_unless_known(conf, "cache", {"instances"}, report);
+  for (const std::string& section : all_provider_sections(conf)) {
+    warn_unless_known(conf, section, {"provider", "params"}, report);
+    if (conf.at(section + ".provider") == "redis")
+      warn_unless_known(conf, section + ".params", ov_redis_keys(), report);
+  }
   // A misspelled `enabled` or `key_file` would store plaintext, or use another key.
   warn_unless_known(conf, "encryption",
                     {"enabled", "provider", "local", "vault", "volcengine_kms", "api_key_hashing", "params"}, report);
-  warn_unless_known(conf, "encryption.local", {"key_file"}, report);
+  warn_unless_known(conf, "encryption.local", {"key_file", "root_key"}, report);
 }
 
 // Each read_*() method translates one section of ov.conf.
@@ -157,12 +136,13 @@ class Translator {
       : conf_(conf), out_(out), cache_(out.config.cache), values_(conf, out.config, report) {}
 
   void run(OvScope scope) {
-    for (const char* key : {"cache", "cache.params", "storage.agfs.cachefs", "storage.agfs.pathlock", "encryption"}) {
+    for (const char* key :
+         {"cache", "cache.params", "cache.instances", "storage.agfs.cachefs", "storage.agfs.pathlock", "encryption"}) {
       if (conf_.has(key) && !conf_.at(key).is_object()) return values_.error(key, "must be a section");
     }
     read_cachefs();
     read_pathlock(scope);
-    read_provider();
+    read_providers(scope);
     read_encryption();
     if (scope == OvScope::module) return;
     read_storage(out_.config.mounts.at(0));
@@ -173,7 +153,7 @@ class Translator {
   void read_cachefs() {
     if (conf_.has("storage.agfs.cache")) {
       values_.error("storage.agfs.cache",
-                    "was replaced in OpenViking 0.5: use cache.provider, cache.params and "
+                    "was replaced in OpenViking 0.5: use the top-level section cache, and "
                     "storage.agfs.cachefs.backend \"cache\"");
     }
     cache_.name_space = without_outer_spaces(values_.text("service_name"));  // as OpenViking does
@@ -200,7 +180,7 @@ class Translator {
   void read_pathlock(OvScope scope) {
     const std::string section = "storage.agfs.pathlock.";
     PathLockConfig& pathlock = out_.config.pathlock;
-    pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache"});
+    pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache", "sqlite", "postgres"});
     pathlock.refuses_second_writer = pathlock.provider == "memory";
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
@@ -216,50 +196,42 @@ class Translator {
     values_.record_place(section + "provider", section + "provider");
     if (pathlock.provider != "cache") return;
     pathlock.service_name = cache_.name_space;
-    if (conf_.at("cache.provider") != "redis") {
-      values_.error(section + "provider", "\"cache\" requires cache.provider \"redis\"");
+    const std::string provider = ov_provider_section(conf_, OvService::locks) + ".provider";
+    if (conf_.at(provider) != "redis") {
+      values_.error(section + "provider", fmt::format("\"cache\" requires {} \"redis\"", provider));
     }
   }
 
-  void read_provider() {
-    if (!uses_ov_provider(conf_)) return;
-    if (conf_.at("cache.provider") == "redis") read_redis();
-    if (!conf_.has("cache.provider")) {
-      return values_.error(conf_.has("cache") ? "cache.provider" : "cache",
-                           "is missing; the backend \"cache\" needs a cache.provider, such as redis");
+  void read_providers(OvScope scope) {
+    const std::string main = ov_main_provider_section(conf_);
+    if (has_ov_instances(conf_)) read_instances();
+    if (main.empty()) return;
+    // The command has no queues, and keeps the invalidation log in Redis only for S3. A mistake in an instance that it
+    // does not use must not stop it.
+    const bool is_used = scope == OvScope::module || out_.files_use_provider ||
+                         out_.config.pathlock.provider == "cache" || conf_.at("storage.agfs.backend") == "s3";
+    if (!is_used && has_ov_instances(conf_)) {
+      if (auto provider = translate_ov_provider(conf_, main, cache_.name_space)) out_.runtime = *std::move(provider);
+      return;
     }
-    cache_.provider =
-        values_.choice("cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"});
-    if (cache_.provider == "memory") cache_.provider = "embedded";
-    values_.record_place("cache.provider", "storage.agfs.cache.provider");
-    if (cache_.provider == "dynamic") read_dynamic();
+    read_ov_provider(conf_, main, values_, cache_);
+    // This key gives the files a lifetime of their own, because other services of an instance may need the lifetime 0.
+    const std::string lifetime = "storage.agfs.cachefs.shared_redis_ttl_seconds";
+    if (out_.files_use_provider && conf_.at(lifetime) != 0) {
+      values_.copy(lifetime, "storage.agfs.cache.default_ttl_seconds");
+    }
   }
 
-  void read_redis() {
-    RedisSection& redis = cache_.redis;
-    values_.record_place("cache.params", "storage.agfs.cache.redis");
-    for (const char* name : kSharedRedisKeys)
-      values_.copy(key_path_in("cache.params", name), key_path_in("storage.agfs.cache.redis", name));
-    for (std::string& endpoint : redis.endpoints) endpoint = ov_redis_endpoint(endpoint);
-    for (std::string* variable : {&redis.password_env, &redis.sentinel_password_env}) {
-      if (without_outer_spaces(*variable).empty()) variable->clear();
+  void read_instances() {
+    const std::string locks = ov_provider_section(conf_, OvService::locks);
+    for (const std::string& section : all_provider_sections(conf_)) {
+      Result<CacheConfig> provider = translate_ov_provider(conf_, section, cache_.name_space);
+      if (section != ov_main_provider_section(conf_) && section == locks) {
+        if (provider) out_.config.pathlock.redis = provider->redis;
+        if (!provider) values_.error("storage.agfs.pathlock.instance", "is invalid: " + provider.error().message);
+      }
+      out_.instances.emplace(section.substr(section.rfind('.') + 1), std::move(provider));
     }
-    redis.given_password = values_.secret("cache.params.password");
-    redis.given_sentinel_password = values_.secret("cache.params.sentinel_password");
-    cache_.default_ttl_seconds = kOvTtlSeconds;
-    values_.copy("cache.params.default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
-    values_.copy("cache.params.command_timeout_ms", "storage.agfs.cache.operation_timeout_ms");
-  }
-
-  void read_dynamic() {
-    const std::string key = "cache.params.library";
-    cache_.dynamic.library = values_.text(key);
-    if (cache_.dynamic.library.empty()) return values_.error(key, "is missing; provider dynamic needs its path");
-    if (!cache_.dynamic.library.starts_with('/')) return values_.error(key, "must be an absolute path");
-    nlohmann::json params = conf_.at("cache.params");
-    params.erase("library");
-    cache_.dynamic.given_params = params.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-    cache_.default_ttl_seconds = kOvTtlSeconds;
   }
 
   void read_encryption() {
@@ -271,6 +243,16 @@ class Translator {
       return;
     }
     const std::string key = "encryption.local.key_file";
+    if (const std::string inline_key = "encryption.local.root_key"; conf_.has(inline_key)) {
+      constexpr size_t kKeyDigits = 64;
+      if (conf_.has(key)) return values_.error(inline_key, "cannot be combined with key_file; remove one of them");
+      const std::string& digits = encryption.given_root_key = values_.secret(inline_key);
+      const auto is_digit = [](unsigned char c) { return std::isxdigit(c) != 0; };
+      if (digits.size() == kKeyDigits && std::ranges::all_of(digits, is_digit)) return;
+      const std::string_view variable = unexpanded_variable(digits);
+      return values_.error(inline_key, variable.empty() ? "must be 64 hexadecimal digits"
+                                                        : fmt::format("set the environment variable {}", variable));
+    }
     encryption.root_key_file = ov_user_path(values_.text(key, "~/.openviking/master.key"));
     values_.record_place(key, "storage.agfs.encryption.root_key_file");
     if (conf_.at(key) == "") values_.reject(key, "a file");
@@ -291,7 +273,8 @@ class Translator {
       cache_.bypass_prefixes.push_back(prefix);
       if (prefix != "/") cache_.bypass_prefixes.push_back(mount.path + prefix);
     }
-    const std::string backend = values_.choice("storage.agfs.backend", {"local", "memory", "s3"});
+    std::string backend = values_.choice("storage.agfs.backend", {"local", "local_to_nas", "memory", "s3"});
+    if (backend == "local_to_nas") backend = "local";  // the backend detects a network volume itself
     values_.record_place("storage.agfs.backend", "storage.agfs.mounts[0].type");
     mount.type = backend == "memory" ? "memfs" : backend + "fs";
     if (backend == "s3") {
@@ -340,8 +323,9 @@ class Translator {
     backup.name = values_.text(item + ".name");
     backup.encrypted = values_.boolean(item + ".encryption.enabled", true);
     if (!conf_.has(item + ".backend")) return values_.error(item + ".backend", "is missing; use local or s3");
-    const std::string backend =
-        values_.choice(item + ".backend", {"local", "memory", "s3", "localfs", "memfs", "s3fs", "sqlfs"});
+    std::string backend = values_.choice(
+        item + ".backend", {"local", "local_to_nas", "memory", "s3", "localfs", "memfs", "s3fs", "sqlfs"});
+    if (backend == "local_to_nas") backend = "local";
     backup.type = backend == "memory" ? "memfs" : backend;
     if (!backup.type.ends_with("fs")) backup.type += "fs";
     const std::string params = backup_parameters_key(conf_, item);
@@ -472,10 +456,8 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   return settings;
 }
 
-std::vector<std::string> ov_redis_keys() {
-  KeyNames names(kSharedRedisKeys.begin(), kSharedRedisKeys.end());
-  names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
-  return names;
+std::vector<std::string> ov_pathlock_keys() {
+  return {"provider", "lock_expire_secs", "lock_timeout_secs", "instance", "sqlite_path", "postgres_dsn_env"};
 }
 
 std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
@@ -486,7 +468,9 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   };
   const std::string agfs = "storage.agfs.";
   warn_of_unknown_keys(conf, report);
-  for (const std::string& key : other_keys(conf, agfs + "backups", {"items", "trash_days", "compare_ms"})) {
+  // The mirror always copies the existing files, as `reconcile_existing_data` requests.
+  const KeyNames backup_keys = {"items", "trash_days", "compare_ms", "reconcile_existing_data", "instance"};
+  for (const std::string& key : other_keys(conf, agfs + "backups", backup_keys)) {
     warn_if(true, key, "has no effect, because RAGFS keeps no log for its backups");
   }
   for (const std::string name : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
@@ -496,12 +480,19 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   }
   warn_if(conf.has(agfs + "s3.bucket") && conf.at(agfs + "backend") != "s3", agfs + "s3",
           "has no effect unless storage.agfs.backend is \"s3\"");
-  const nlohmann::json& provider = conf.at("cache.provider");
-  const bool is_used = uses_ov_provider(conf);
-  warn_if(!is_used, "cache", "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
-  warn_if(is_used && provider == "memory", "cache.provider", "memory is treated as embedded");
-  warn_if(is_used && provider != "redis" && provider != "dynamic", "cache.params",
+  const std::string main = ov_main_provider_section(conf);
+  const nlohmann::json& provider = conf.at(main + ".provider");
+  // Named instances also serve parts of OpenViking that do not concern the storage.
+  warn_if(main.empty() && !has_ov_instances(conf), "cache",
+          "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
+  warn_if(!main.empty() && provider == "memory", main + ".provider", "memory is treated as embedded");
+  warn_if(!main.empty() && provider != "redis" && provider != "dynamic", main + ".params",
           "has no effect and is ignored; move it to the file that RAGFS_CONFIG names");
+  const nlohmann::json& keeps_texts = conf.at(agfs + "content_cache.enabled");
+  warn_if(parse_ov_boolean(keeps_texts.is_string() ? keeps_texts.get<std::string>() : keeps_texts.dump()) == true,
+          agfs + "content_cache.enabled",
+          "OpenViking then serves texts without asking RAGFS, and misses the changes of other processes; set it to "
+          "false unless this server is the only writer");
   const nlohmann::json& workers = conf.at("server.workers");
   warn_if(workers.is_number() && workers > 1 && conf.at(agfs + "pathlock.provider") == "memory",
           agfs + "pathlock.provider",

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <expected>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -29,8 +30,10 @@ struct OvSettings {
   // False if files are cached in the embedded provider only because OpenViking does not keep them in its own.
   bool files_use_provider = false;
   // OpenViking's provider (upstream's "CacheRuntime"), if it is `redis` or `dynamic` and holds files, queues or locks.
-  // Its field `enabled` equals `files_use_provider`.
+  // Of several, it is that of ov_main_provider_section(). Its field `enabled` equals `files_use_provider`.
   std::optional<CacheConfig> runtime;
+  // `cache.instances`, by name. An error in an instance concerns only the services that use it.
+  std::map<std::string, Result<CacheConfig>> instances;
   bool cached_traversal = false;  // grep reads through the cache
 };
 
@@ -44,7 +47,7 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
 // Returns warnings about storage settings that OpenViking accepts, but that have no effect or are unsafe.
 std::vector<std::string> ov_conf_warnings(const JsonDocument& conf);
 
-// Returns the keys of `cache.params` that OpenViking passes to the module for the provider redis.
-std::vector<std::string> ov_redis_keys();
+// Returns the keys of `storage.agfs.pathlock`.
+std::vector<std::string> ov_pathlock_keys();
 
 }  // namespace ragfs

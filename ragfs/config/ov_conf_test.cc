@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "ragfs/config/field_text.h"
+#include "ragfs/config/json_document.h"
 #include "ragfs/config/loader.h"
 
 namespace ragfs {
@@ -181,6 +182,85 @@ TEST(OvConf, RedisOfTheQueuesHoldsTheInvalidationLog) {
   EXPECT_EQ(config->cache.provider, "embedded");
   ASSERT_NE(config->cache.coordination_redis(), nullptr);
   EXPECT_EQ(config->cache.coordination_redis()->db, 3);
+}
+
+// Each instance has a database of its own, which identifies it.
+std::string ov_conf_with_instances(const std::string& agfs) {
+  return R"({"cache": {"instances": {"default": {"provider": "redis", "params": {"db": 1}},
+      "a": {"provider": "redis", "params": {"db": 2}}, "b": {"provider": "redis", "params": {"db": 3}},
+      "library": {"provider": "dynamic", "params": {"library": "/p.so"}}}},
+      "storage": {"agfs": {"backend": "s3", "s3": {"bucket": "b", "cache_enabled": false}, )" +
+         agfs + "}}}";
+}
+
+TEST(OvConf, TheCommandAndTheModuleChooseOneInstanceForTheLog) {
+  const std::vector<std::pair<std::string, int64_t>> cases = {
+      {R"("cachefs": {"backend": "cache"})", 1},
+      {R"("cachefs": {"backend": "cache", "instance": "a"}, "pathlock": {"provider": "cache", "instance": "b"})", 2},
+      {R"("queuefs": {"backend": "cache", "instance": "a"}, "pathlock": {"provider": "cache", "instance": "b"})", 3},
+      {R"("queuefs": {"backend": "cache", "instance": "a"})", 2},
+      {R"("queuefs": {"backend": "cache"}, "coordination": {"provider": "cache", "instance": "library"})", 1},
+      {R"("coordination": {"provider": "cache", "instance": "b"})", 3}};
+  for (const auto& [agfs, db] : cases) {
+    const std::string text = ov_conf_with_instances(agfs);
+    const auto config = parse_config(text, "ov.conf");
+    ASSERT_TRUE(config) << config.error().message;
+    EXPECT_EQ(config->warnings, std::vector<std::string>());
+    EXPECT_TRUE(config->mounts[0].cache);
+    // Instance::create() uses the server of the locks if there is no other.
+    const RedisSection* const log = config->cache.coordination_redis();
+    EXPECT_EQ(log != nullptr ? log->db : config->cache.redis.db, db) << agfs;
+    const auto module = translate_ov_conf(*JsonDocument::parse(text, "ov.conf"), OvScope::module);
+    ASSERT_TRUE(module && module->runtime) << agfs;
+    EXPECT_EQ(module->runtime->redis.db, db) << agfs;
+  }
+  const auto unused = parse_config(ov_conf_with_instances(R"("pathlock": {"provider": "sqlite"})"), "ov.conf");
+  ASSERT_TRUE(unused) << unused.error().message;
+  EXPECT_EQ(unused->cache.coordination_redis(), nullptr);
+  EXPECT_EQ(unused->pathlock.provider, "sqlite");
+}
+
+TEST(OvConf, InstancesHaveTheDefaultsOfLaterReleases) {
+  const auto config = parse_config(ov_conf_with_instances(R"("cachefs": {"backend": "cache"})"), "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->cache.default_ttl_seconds, 300);
+  EXPECT_EQ(config->cache.effective_operation_timeout_ms(), 5'000);
+  EXPECT_EQ(config->cache.redis.connect_timeout_ms, 10'000);
+  const auto limited = parse_config(
+      ov_conf_with_instances(R"("cachefs": {"backend": "cache", "shared_redis_ttl_seconds": 7})"), "ov.conf");
+  EXPECT_EQ(limited.value().cache.default_ttl_seconds, 7);
+}
+
+TEST(OvConf, ErrorsOfInstancesNameTheirKeys) {
+  EXPECT_TRUE(ov_conf_error(ov_conf_with_instances(R"("cachefs": {"backend": "cache", "instance": "x"})"))
+                  .contains("cache.instances.x: is missing"));
+  EXPECT_TRUE(ov_conf_error(ov_conf_with_instances(R"("pathlock": {"provider": "cache", "instance": "library"})"))
+                  .contains("requires cache.instances.library.provider"));
+  const auto invalid = [](const std::string& agfs) {
+    return parse_config(R"({"cache": {"instances": {"default": {"provider": "redis", "params": {"pool_size": 0}}}},
+                            "storage": {"agfs": {)" +
+                            agfs + "}}}",
+                        "ov.conf");
+  };
+  const std::string problem = "cache.instances.default.params.pool_size: 0 is not allowed";
+  EXPECT_TRUE(invalid(R"("cachefs": {"backend": "cache"})").error().message.contains(problem));
+  EXPECT_TRUE(invalid(R"("queuefs": {"backend": "cache"})").value().warnings.at(0).contains(problem));
+}
+
+TEST(OvConf, RejectsAnInvalidInlineKeyWithoutQuotingIt) {
+  const auto error = [](const std::string& local) {
+    return ov_conf_error(R"({"encryption": {"enabled": true, "local": {)" + local + "}}}");
+  };
+  const std::string key = R"("root_key": ")" + std::string(64, 'a') + "\"";
+  EXPECT_EQ(error(key), "(accepted)");
+  EXPECT_EQ(error(key + R"(, "key_file": null)"), "(accepted)");
+  EXPECT_TRUE(error(key + R"(, "key_file": "/k")").contains("cannot be combined with key_file"));
+  EXPECT_EQ(error(R"("root_key": "abc")"), "ov.conf:1: encryption.local.root_key: must be 64 hexadecimal digits");
+}
+
+TEST(OvConf, WarnsOfTheTextCacheAboveTheModule) {
+  const auto config = parse_config(R"({"storage": {"agfs": {"content_cache": {"enabled": true}}}})", "ov.conf");
+  EXPECT_TRUE(config.value().warnings.at(0).contains("content_cache.enabled"));
 }
 
 TEST(OvConf, IgnoresParamsUnlessFilesUseTheProvider) {

@@ -58,6 +58,9 @@ void add_changed_literal_secrets(const Config& running, const Config& loaded, st
       before.dynamic.given_params != after.dynamic.given_params) {
     keys.emplace_back("cache.params");
   }
+  if (running.encryption.given_root_key != loaded.encryption.given_root_key) {
+    keys.emplace_back("encryption.local.root_key");
+  }
 }
 
 }  // namespace

@@ -53,7 +53,8 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   // 2. Open the log, the encryption keys and the path locks.
   RAGFS_ASSIGN_OR_RETURN(const auto log, open_log(config));
   RAGFS_ASSIGN_OR_RETURN(auto keys, open_keys(config.encryption, log));
-  auto instance = create(config, std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, log);
+  const bool locks_share_redis = config.pathlock.provider == "cache" && !config.pathlock.redis;
+  auto instance = create(config, std::move(keys), locks_share_redis ? &config.cache : nullptr, log);
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
@@ -92,7 +93,11 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
                                                    const CacheConfig* redis, std::shared_ptr<Log> log) {
   if (redis != nullptr && config.cache.coordination_redis() == nullptr) config.cache.coordination.redis = redis->redis;
   Result<std::shared_ptr<redis::RedisClient>> client;
-  if (redis != nullptr) client = open_shared_redis_client(*redis);
+  if (config.pathlock.provider == "cache" && config.pathlock.redis) {
+    client = open_lock_redis_client(config);
+  } else if (redis != nullptr) {
+    client = open_shared_redis_client(*redis);
+  }
   RAGFS_RETURN_IF_ERROR(client);
   return std::unique_ptr<Instance>(new Instance(std::move(config), std::move(keys), *client, std::move(log)));
 }

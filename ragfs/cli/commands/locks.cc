@@ -104,7 +104,7 @@ Result<std::unique_ptr<LockStore>> open_lock_store(const Config& config) {
   std::shared_ptr<MountTable> storage;
   std::shared_ptr<redis::RedisClient> redis;
   if (config.pathlock.provider == "cache") {
-    RAGFS_ASSIGN_OR_RETURN(redis, open_shared_redis_client(config.cache));
+    RAGFS_ASSIGN_OR_RETURN(redis, open_lock_redis_client(config));
   } else {
     RAGFS_ASSIGN_OR_RETURN(storage, open_lock_storage(config));
   }

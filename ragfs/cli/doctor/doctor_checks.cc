@@ -6,12 +6,14 @@
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
+#include <set>
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/doctor/module_probe.h"
+#include "ragfs/cli/doctor/queue_format.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/clock.h"
@@ -224,18 +226,27 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
 void check_redis_eviction([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
   if constexpr (feature::kRedis.built) {
     const Config& config = instance.config();
-    // The warnings of a provider in Redis already cover that server.
-    if (instance.is_caching() && provider_descriptor(config.cache.provider).uses_redis_server) return;
-    CacheConfig settings = config.cache;
-    if (!has_queues_or_locks_in_redis(config)) {
-      const std::optional<CacheConfig> queues = ov_queue_provider(config);
-      if (!queues || !provider_descriptor(queues->provider).uses_redis_server) return;
-      settings.redis = queues->redis;
+    std::vector<RedisSection> servers;
+    if (has_queues_or_locks_in_redis(config)) servers.push_back(config.cache.redis);
+    if (config.pathlock.redis) servers.push_back(*config.pathlock.redis);
+    const std::optional<OvQueues> queues = ov_queues(config);
+    if (queues && queues->provider && provider_descriptor(queues->provider->provider).uses_redis_server) {
+      servers.push_back(queues->provider->redis);
     }
-    const auto client = open_shared_redis_client(settings);
-    if (!client) return;  // the other checks report it
-    for (const std::string& warning : (*client)->eviction_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
-      findings.push_back(Finding::warning("queues and locks", warning));
+    std::set<std::vector<std::string>> checked;
+    // The warnings of a provider in Redis already cover that server.
+    if (instance.is_caching() && provider_descriptor(config.cache.provider).uses_redis_server) {
+      checked.insert(config.cache.redis.endpoints);
+    }
+    for (const RedisSection& server : servers) {
+      if (!checked.insert(server.endpoints).second) continue;
+      CacheConfig settings;
+      settings.redis = server;
+      const auto client = open_shared_redis_client(settings);
+      if (!client) continue;  // the other checks report it
+      for (const std::string& warning : (*client)->eviction_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
+        findings.push_back(Finding::warning("queues and locks", warning));
+      }
     }
   }
 }
@@ -408,6 +419,7 @@ std::vector<Finding> run_checks(Session& session, const Serving& serving) {
   }
   if (for_openviking) {
     check_openviking_storage(*config, serving, findings);
+    if (std::optional<Finding> queues = check_queue_format(*config)) findings.push_back(*std::move(queues));
     return findings;
   }
   check_server_start(*config, serving.is_served, findings);

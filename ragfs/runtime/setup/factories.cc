@@ -288,7 +288,14 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, c
 
 bool has_queues_or_locks_in_redis(const Config& config) {
   const auto is_in_redis = [](const MountConfig& mount) { return mount.queue.in_redis; };
-  return config.pathlock.provider == "cache" || std::ranges::any_of(config.mounts, is_in_redis);
+  const bool has_locks = config.pathlock.provider == "cache" && !config.pathlock.redis;
+  return has_locks || std::ranges::any_of(config.mounts, is_in_redis);
+}
+
+Result<std::shared_ptr<redis::RedisClient>> open_lock_redis_client(const Config& config) {
+  CacheConfig settings;
+  settings.redis = config.pathlock.redis.value_or(config.cache.redis);
+  return open_shared_redis_client(settings);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
@@ -335,6 +342,7 @@ Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encrypt
                                                "so the ragfs command cannot open these files",
                                                encryption.key_service));
   }
+  if (!encryption.given_root_key.empty()) return KeyRing::parse(encryption.given_root_key);
   const bool is_file = encryption.root_key_env.empty();
   RAGFS_ASSIGN_OR_RETURN(const Secret text, read_secret("encryption.root_key", encryption.root_key_env, ""));
   auto keys = is_file ? KeyRing::load(encryption.root_key_file, std::move(log)) : KeyRing::parse(text.value());

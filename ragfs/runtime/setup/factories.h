@@ -69,6 +69,9 @@ bool has_queues_or_locks_in_redis(const Config& config);
 // Unlike a unique_ptr, the result can be destroyed in a build without Redis.
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
 
+// The same for the server of the lock provider `cache`.
+Result<std::shared_ptr<redis::RedisClient>> open_lock_redis_client(const Config& config);
+
 // Selects the LockStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
 // uses the mount table `table` and `shared_backends`, which has, at the same paths, the backends of the mounts that
 // other processes can reach.

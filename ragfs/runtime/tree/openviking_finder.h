@@ -26,7 +26,8 @@ namespace ragfs {
 // Where OpenViking mounts its storage.
 inline constexpr std::string_view kOpenVikingMountPath = "/local";
 // The directories of an account.
-inline constexpr std::array kVikingScopes = {"resources", "user", "agent", "system", "temp", "queue", "upload"};
+inline constexpr std::array kVikingScopes = {"resources", "user",  "agent",  "system",
+                                             "temp",      "queue", "upload", "buckets"};
 
 struct OpenVikingStorage {
   Path location;
