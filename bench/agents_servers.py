@@ -10,7 +10,7 @@ from pathlib import Path
 
 from delayed_s3 import LATENCY_MS, DelayedBucket
 from harness.cache_clusters import new_site
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.demo_engines import ENGINES, installed_package
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment, site_packages
@@ -89,7 +89,9 @@ class Deployment(contextlib.ExitStack):
         if variant.engine:
             cache = ENGINES[variant.engine](self.enter_context(new_site())).caches[0]
             log = {"redis": {"endpoints": [redis.url], "password_env": "REDIS_PASSWORD"}}
-            write_config(self.server.folder / "ragfs.yaml", agfs_config(cache=cache | {"coordination": log}))
+            write_config(
+                self.server.folder / "ragfs.yaml", agfs_config(cache=cache | {"coordination": log}) | {"python": HITS}
+            )
         self.server.start()
         self.api = Api(self.server.port, headers_of(settings))
         if self.name == "memfs":

@@ -24,7 +24,7 @@ from calls_scenarios import DIRECTORY_FILES, Scenario
 from calls_sites import RESOURCES, SiteProcess, import_openviking
 from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, into_rounds
 from harness import upstream, write_syscalls
-from harness.config import write_config
+from harness.config import HITS, write_config
 from harness.delaying_proxy import Request
 from harness.s3_servers import KEY, SECRET
 from harness.workers import OURS
@@ -139,6 +139,7 @@ def measure_s3(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
             proxy = bucket.proxy()
             s3 = {"bucket": BUCKET, "prefix": name, "endpoint": proxy.endpoint, "region": "us-east-1"}
             (work / name).mkdir()
+            write_config(work / name / "ragfs.yaml", {"python": HITS})
             sites[name] = SiteProcess(
                 module, work / name, REPEATS["s3"], s3 | {"access_key": KEY, "secret_key": SECRET}
             )

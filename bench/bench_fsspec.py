@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # The fsspec file system against s3fs, plain and behind fsspec's filecache, on one delayed bucket.
-"""Each row is one kind of read, with files of its own. All three file systems have their default settings.
+"""Each row is one kind of read, with files of its own. The file systems have their default settings, except that
+"ragfs" has `content_revalidate_ms=60000`. "checked" is ours with the default, 0.
 
 A cold row is the first read of its files by a file system that is already connected. A warm row repeats that read.
 Each round has a new copy of the files, and new file systems in a shuffled order. A ratio is the geometric mean of the
@@ -24,10 +25,11 @@ import fsspec
 
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
 from harness.command import succeeds
+from harness.config import HITS
 from harness.workers import worker_env
 from paired import print_table, print_targets, progress
 
-NAMES = ("ragfs", "s3fs", "filecache")
+NAMES = ("ragfs", "checked", "s3fs", "filecache")
 SINGLE_FILES, BATCH_FILES, SMALL_BYTES, LARGE_BYTES, PART_BYTES = 10, 100, 4096, 8 << 20, 64 << 10
 WARM_REPEATS, WARM_S = 9, 0.02  # the repetitions of a warm row end at either limit
 CHANGES = 10
@@ -65,8 +67,10 @@ ROWS: dict[str, Callable[[Any, str], object]] = {
 
 def connect(name: str, prefix: str, cache: str) -> tuple[Any, str]:
     """Returns a new file system, and the path of `prefix` in it."""
-    if name == "ragfs":
-        fs, top = fsspec.filesystem("ragfs", root=f"s3://{BUCKET}/{prefix}", skip_instance_cache=True), ""
+    if name in ("ragfs", "checked"):
+        # Two trees of one process would share a cache if its settings were equal, so one of them names a size.
+        options: dict[str, Any] = HITS if name == "ragfs" else {"cache_size": "256MiB"}
+        fs, top = fsspec.filesystem("ragfs", root=f"s3://{BUCKET}/{prefix}", skip_instance_cache=True, **options), ""
     else:
         fs, top = fsspec.filesystem("s3", skip_instance_cache=True), f"{BUCKET}/{prefix}"
     if name == "filecache":

@@ -250,7 +250,8 @@ void measure(RagfsCache& ours, HyperClock& hyperclock, const std::array<Draws, 2
 }
 
 MountConfig s3_mount(const s3_test::S3Server& server) {
-  MountConfig mount{.type = "s3fs", .revalidate_ms = 3'600'000};  // no entry becomes due during a run
+  // No entry becomes due during a run.
+  MountConfig mount{.type = "s3fs", .revalidate_ms = 3'600'000, .content_revalidate_ms = 3'600'000};
   mount.s3.endpoint = server.endpoint();
   mount.s3.bucket = s3_test::S3Server::kBucket;
   mount.s3.access_key_id = s3_test::S3Server::kAccessKey;

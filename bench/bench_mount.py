@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 # `ragfs mount`, `rclone mount --vfs-cache-mode full`, s3fs and the local disk, under ordinary programs.
-"""Compares `ragfs mount` with `rclone mount --vfs-cache-mode full`, and shows s3fs and the local disk."""
+"""Compares `ragfs mount` with `rclone mount --vfs-cache-mode full`, and shows s3fs and the local disk.
+
+The mount "ragfs" has `content_revalidate_ms: 60000`, and "checked" has the default, 0.
+"""
 
 import argparse
 import contextlib
@@ -18,11 +21,12 @@ from pathlib import Path
 import paired
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment
 from harness.command import PROGRAM
+from harness.config import HITS_OPTION
 from harness.fuse_mount import detach, mounts_at
 from harness.support import ServerProcess, installed_tool, run
 
 RCLONE = "rclone/bin/rclone"
-RAGFS_OPTIONS = {"ragfs": [], "exclusive": ["--exclusive"]}
+RAGFS_OPTIONS = {"ragfs": HITS_OPTION, "checked": [], "exclusive": ["--exclusive"]}
 FILES_PER_DIRECTORY = 20
 FILE_BYTES = 1024
 UNTAR_FILES = 100
@@ -141,7 +145,7 @@ class Benchmark:
                     self._measure(row, name, mounts[name], action)
 
     def measure_reads(self, with_s3fs: bool) -> None:
-        names = ["ragfs", "rclone", "local"]
+        names = ["ragfs", "checked", "rclone", "local"]
         self._cold_then_warm([*names, "s3fs"], "small", {"cold_find": self._find}, {"warm_find": self._find})
         names += ["s3fs"] * with_s3fs
         self._cold_then_warm(names, "small", {"cold_rg": self._rg}, {"warm_rg": self._rg, "warm_read": self._read})

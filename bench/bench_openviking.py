@@ -24,6 +24,7 @@ RATIOS = {
     "speedup": ("upstream", "ours"),
     "vs_redis": ("redis", "ours"),
     "default": ("upstream_default", "ours_default"),
+    "checked": ("upstream_default", "ours_checked"),
     "unsynced": ("upstream_default", "ours_unsynced"),
     "default_vs_redis": ("redis", "ours_default"),
     "over_floor": ("ours", "floor"),
@@ -48,7 +49,11 @@ TARGETS = {
 # On S3, all servers form one group in these rows, so that upstream with its cache is also paired with our defaults.
 COMMON_ROWS = ("read", "ls", "session_add_message")
 PAUSE_S = 130  # more than twice revalidate_ms
-PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
+PAUSED_RATIOS = {
+    "paused": ("upstream_default", "ours_default"),
+    "paused_checked": ("upstream_default", "ours_checked"),
+    "paused_over_floor": ("ours_default", "floor"),
+}
 PAUSED_TREES = 5  # for each row
 HOLD_S = 2  # far longer than a warm request
 IDLE_ROW = "idle"  # has no request, so it is reported apart from ROWS
@@ -330,6 +335,7 @@ def summarize(results: dict, idle: dict) -> dict:
         "idle_cpu_over_upstream": (max, [idle["over_upstream"]] if idle else []),
         "worst_speedup": (min, ratios("speedup")),
         "worst_default_speedup": (min, ratios("default")),
+        "worst_checked_speedup": (min, ratios("checked") + ratios("paused_checked")),
         "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")]),
     }
     return {key: round(combine(values), 3) if values else None for key, (combine, values) in summary.items()}

@@ -24,6 +24,7 @@ import paired
 from command_rows import COMMAND_ROWS, measure_commands
 from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
 from harness.command import PROGRAM
+from harness.config import HITS_OPTION
 from harness.s3_servers import responds
 from harness.support import ServerProcess, reserved_port, run
 
@@ -63,6 +64,7 @@ class FileServer:
                 PROGRAM,
                 "--root",
                 f"s3://{BUCKET}/{prefix}",
+                *HITS_OPTION,
                 *(["--cache-dir", home / "cache"] if has_disk else []),
                 "serve",
                 "--address",

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-# Rounds of S3 requests for the writes of openviking-server with default settings, against upstream's module.
-"""Counts the rounds of S3 requests that openviking-server needs for its writes.
+# Rounds of S3 requests for the reads and writes of openviking-server with default settings, against upstream's module.
+"""Counts the rounds of S3 requests that openviking-server needs for its reads and writes.
 
 A round is one step of the longest chain of S3 requests in which each was sent after the reply to the previous one. A
 proxy delays each request by 40 ms, so that parallel requests overlap. Background requests count too, except for the
@@ -12,6 +12,8 @@ By default, the lock files are in the bucket, and the invalidation log is on the
   redis_log_  the log in Redis
   memory_     path locks in memory
   redis_      path locks in Redis
+  paused_     after 70 s without a request; the polls of the epoch record count too
+  configured_ the user has a user_config.json
 
 The rows with faults have default settings and no delay. A fault is a 500 or a closed connection, and the store may or
 may not have applied the request. MinIO ignores some conditions, such as If-Match on a DELETE. Rows without the prefix
@@ -24,6 +26,7 @@ minio_ or upstream_ have a proxy that enforces them all, as AWS does.
 
 import argparse
 import contextlib
+import functools
 import json
 import signal
 import statistics
@@ -49,11 +52,15 @@ LATENCY_MS = 40  # long enough that requests which are sent together also overla
 FILES_PER_DIRECTORY = 25
 SNAPSHOT = "unchanged_snapshot_requests"
 WRITES = ["message", "session", "commit", "import"]
+READS = ["read", "context", "paused_read", "paused_context", "configured_read", "configured_context"]
+PAUSE_S = 70
 # The key of each row has the server, unless that is "ours", and the operation.
 ROWS = [
     SNAPSHOT,
     *WRITES,
     "move",
+    *READS,
+    "configured_import",
     "replica_message",
     *(f"redis_log_{operation}" for operation in WRITES),
     *"memory_message memory_session memory_import redis_message".split(),
@@ -96,7 +103,7 @@ class Subject:
 
     def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, ragfs_config: dict, options):
         self.name, self.samples = name, defaultdict(list)
-        self._options, self._proxy = options, bucket.proxy()
+        self._options, self._bucket, self._proxy = options, bucket, bucket.proxy()
         self._proxy.latency_ms = 0
         self._repeats = 15 if not options.quick else 1 if name == "upstream" else 5
         environment = Environment(work / f"venv_{name}")
@@ -133,7 +140,14 @@ class Subject:
         }
         for operation in operations:
             progress(f"{self.name}: {operation}")
-            steps[operation]()
+            if operation.startswith("configured_"):
+                self._bucket.set_object(f"{self.name}/default/user/default/settings/user_config.json", b"{}")
+            if operation in READS:
+                self._read(operation)
+            elif operation == "configured_import":
+                self._import(operation)
+            else:
+                steps[operation]()
 
     def counts(self, operation: str) -> list[int]:
         """The rounds of each run. For the snapshot, these are the requests."""
@@ -157,7 +171,9 @@ class Subject:
             [
                 request
                 for request in self._proxy.requests
-                if start_s <= request.time_s and request.reply_s <= end_s and request.kind != "epoch"
+                if start_s <= request.time_s
+                and request.reply_s <= end_s
+                and (request.kind != "epoch" or operation.startswith("paused_"))
             ]
         )
 
@@ -169,6 +185,20 @@ class Subject:
 
         commit("created")
         self._measure(SNAPSHOT, lambda: commit("noop"))
+
+    def _read(self, operation: str) -> None:
+        """Repeats the read of a file, or of a session's context."""
+        if operation.endswith("read"):
+            request = functools.partial(self.server.call, "GET", "content/read", uri=f"{RESOURCES}/kept/d00/p00.md")
+        else:
+            create_session(self.server, operation)
+            add_message(self.server, operation)
+            request = functools.partial(self.server.call, "GET", f"sessions/{operation}/context")
+        request()
+        is_paused = operation.startswith("paused_")
+        for _ in range(1 if is_paused else self._repeats):
+            time.sleep(PAUSE_S * is_paused)
+            self._measure(operation, request)
 
     def _message(self) -> None:
         create_session(self.server, "chat")
@@ -199,11 +229,11 @@ class Subject:
             self.server.wait_for_task(tasks.pop())
             self.server.wait_for_queues()
 
-    def _import(self) -> None:
-        import_files(self.server, "first", 1, 1)
+    def _import(self, operation: str = "import") -> None:
+        import_files(self.server, f"before_{operation}", 1, 1)
         for number in range(1 if self._options.quick else 3):
             self.server.wait_for_queues()
-            self._measure("import", lambda: import_files(self.server, f"import{number}"))
+            self._measure(operation, lambda: import_files(self.server, f"{operation}{number}"))
         self.server.wait_for_queues()
 
     def _move(self) -> None:
@@ -232,7 +262,7 @@ def plan(rows: list[str], options) -> dict[str, list[str]]:
     operations = defaultdict(list)
     for server, operation in map(split_key, rows):
         operations[server].append(operation)
-        is_slow = options.quick and operation in ("commit", "import", "move")
+        is_slow = options.quick and operation in ("commit", "import", "configured_import", "move")
         if server == "ours" and not (options.trace or options.show_rounds or is_slow):
             operations["upstream"].append(operation)
     return operations

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from delayed_s3 import BUCKET, CREDENTIALS, KEY, LATENCY_MS, SECRET, DelayedBucket
 from harness.cache_clusters import new_site
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.demo_engines import ENGINES, MooncakeMaster, Redis, installed_package
 from harness.demo_nodes import Node, Site
 from harness.engine_servers import private_network
@@ -55,7 +55,7 @@ class Application:
                 environment,
                 Path(tempfile.mkdtemp(dir=site.home), "server"),
                 settings,
-                agfs_config(cache=cache),
+                agfs_config(cache=cache) | {"python": HITS},
                 http_proxy=self._proxy.endpoint,
                 no_proxy=models,
                 **self._host.variables,

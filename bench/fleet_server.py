@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from fleet_storage import NAMES, PREFIX, SLOW_S, Bucket, dollars_per_month, key_at, usual_delay_s
+from harness.config import HITS
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import Server, s3_storage
@@ -61,7 +62,7 @@ def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
         **stack.enter_context(FakeModels()).settings(),
         "storage": s3_storage(bucket.endpoint, "server", "secret", PREFIX),
     }
-    ragfs_config = {"python": {"exclusive": True}} if options.exclusive else None
+    ragfs_config = {"python": {"exclusive": True} if options.exclusive else HITS}
     server = stack.enter_context(Server(environment, work / "server", settings, ragfs_config))
     numbers = random.sample(range(0, options.keys, len(NAMES)), options.files // 2)
     calls = [(key_at(number).rpartition("/")[0], is_listing) for number in numbers for is_listing in (False, True)]

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from delayed_s3 import KEY, SECRET, DelayedBucket
+from harness.config import HITS
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import Server, poll, s3_storage
@@ -19,7 +20,7 @@ from paired import in_parallel
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
-NO_SYNC = {"python": {"durability": "none"}}
+NO_SYNC = {"durability": "none"}
 UPSTREAM_CACHEFS = {"backend": "cache", "traversal_mode": "cached_traversal"}  # storage.agfs.cachefs of ov.conf
 
 
@@ -30,6 +31,7 @@ class Variant:
     defaults: bool = False  # otherwise path locks are in memory, and writes are not synced
     backends: tuple[str, ...] = ("local", "s3")
     unsynced: bool = False  # an exception to `defaults`
+    checks_content: bool = False  # otherwise our module has `content_revalidate_ms: 60000`, also with `defaults`
 
 
 VARIANTS = {
@@ -39,9 +41,16 @@ VARIANTS = {
     "redis": Variant("upstream's module with its Redis cache and cached_traversal", backends=("s3",)),
     "floor": Variant("our module on memfs", ours=True),
     "upstream_default": Variant("upstream's module with default settings", defaults=True),
-    "ours_default": Variant("our module with default settings", ours=True, defaults=True),
+    "ours_default": Variant("our module with only `content_revalidate_ms: 60000`", ours=True, defaults=True),
+    "ours_checked": Variant(
+        "our module with default settings, so `content_revalidate_ms` is 0",
+        ours=True,
+        defaults=True,
+        backends=("s3",),
+        checks_content=True,
+    ),
     "ours_unsynced": Variant(
-        "the same with `durability: none`", ours=True, defaults=True, backends=("local",), unsynced=True
+        "ours_default with `durability: none`", ours=True, defaults=True, backends=("local",), unsynced=True
     ),
 }
 
@@ -125,11 +134,14 @@ class Servers:
             agfs |= s3_storage(proxy.endpoint, KEY, SECRET, prefix=name)["agfs"]
         if name == "redis":
             settings["cache"], agfs["cachefs"] = redis_section(self._redis), UPSTREAM_CACHEFS
+        python = (NO_SYNC if variant.unsynced or not variant.defaults else {}) | (
+            {} if variant.checks_content else HITS
+        )
         server = BenchServer(
             self._environments[variant.ours],
             self._work / name,
             {**settings, "storage": {"agfs": agfs}},
-            NO_SYNC if variant.ours and (variant.unsynced or not variant.defaults) else None,
+            {"python": python} if variant.ours and python else None,
         )
         if proxy:
             server.requests, server.proxy = proxy.requests, proxy

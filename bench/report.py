@@ -130,7 +130,7 @@ def draw_chart(result: dict, file: Path) -> None:
         axes.set_title(title, fontsize=11)
     panels[0].set_yticks(range(len(REQUESTS)), REQUESTS.values())
     panels[0].set_ylim(len(REQUESTS) - 0.5, -0.5)
-    figure.suptitle("OpenViking with default settings: speed-up over its own module", fontweight="bold")
+    figure.suptitle("OpenViking with content_revalidate_ms 60000: speed-up over its own module", fontweight="bold")
     figure.supxlabel(
         "Below 1×, RAGFS is slower. Medians and quartiles, on logarithmic scales. "
         f"Each has at least {MIN_PLOTTED_ROUNDS} samples.",

@@ -8,7 +8,7 @@ import re
 from report_speed import SUMMARY_AGENTS
 from report_tables import number, table
 
-HEADER = ["on S3", "upstream, default", "upstream at its best", "RAGFS, default", "RAGFS at its best"]
+HEADER = ["on S3", "upstream, default", "upstream at its best", "RAGFS, lock files", "RAGFS at its best"]
 REQUEST_LABELS = {
     "read": "read a file again, ms",
     "ls": "list a directory again, ms",
@@ -19,7 +19,8 @@ NOT_MEASURED = ["not measured"] * 4
 NOTE = (
     "*At its best* means path locks in memory. Upstream then runs with and without its Redis cache, and each row shows "
     "its best result.\nThe servers of a row took turns in one run of [openviking](#openviking) or [agents](#agents). "
-    "With 16 agents, *default* means lock files:\nall servers have the production guide's `executor_threads`, and ours "
+    "RAGFS has `content_revalidate_ms: 60000`.\nWith 16 agents, "
+    "all servers have the production guide's `executor_threads`, and ours "
     "also have that guide's cache settings and backup."
 )
 README_MARKER = "<!-- bench/report.py writes the figures of this table. -->"

@@ -43,9 +43,9 @@ OPENVIKING_ROWS = [
     Row("defaults: local speed-up, geometric mean of the warm rows", "local_default_read_speedup"),
     Row("defaults with `durability: none`: local speed-up of a message", "local_message_unsynced"),
     Row("defaults: CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
-    Row("defaults: warm requests that wait for S3", "s3_warm_waits"),
+    Row("warm requests that wait for S3", "s3_warm_waits"),
     Row("the same after the pause", "s3_paused_waits"),
-    Row("defaults: time on S3 / time on memfs after the pause, geometric mean", "s3_paused_over_floor"),
+    Row("time on S3 / time on memfs after the pause, geometric mean", "s3_paused_over_floor"),
     Row("tuned: S3 data requests, sum of the warm rows", "s3_warm_requests"),
     Row("tuned: time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
 ]
@@ -56,19 +56,22 @@ def openviking(result: dict) -> list[str]:
     columns = {
         "default": "speed-up",
         "paused": "after a 130 s pause",
+        "checked": "with `content_revalidate_ms: 0`",
         "speedup": "tuned speed-up",
         "vs_redis": "tuned, over upstream with its Redis cache",
     }
 
     def requests(backend: str, title: str) -> str:
+        ratios = {ratio for row in result["rows"][backend].values() for ratio in row["ratios"]}
+        shown = {ratio: label for ratio, label in columns.items() if ratio != "checked" or ratio in ratios}
         return table(
-            [title, "upstream, ms", "RAGFS, ms", *columns.values(), "control"],
+            [title, "upstream, ms", "RAGFS, ms", *shown.values(), "control"],
             (
                 [
                     REQUESTS.get(name, name),
                     row["median_ms"]["upstream_default"],
                     row["median_ms"]["ours_default"],
-                    *(with_spread(row["ratios"].get(ratio), row["spread"].get(ratio)) for ratio in columns),
+                    *(with_spread(row["ratios"].get(ratio), row["spread"].get(ratio)) for ratio in shown),
                     row["ratios"].get("control"),
                 ]
                 for name, row in result["rows"][backend].items()
@@ -77,8 +80,9 @@ def openviking(result: dict) -> list[str]:
 
     return [
         "![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
-        "Both modules have default settings. In the *tuned* columns, both keep their path locks in memory and do not "
-        "sync.\nThe control compares the tuned upstream with itself, so its distance from 1 shows the error.",
+        "Both modules have default settings, except that ours has `content_revalidate_ms: 60000`.\nIn the *tuned* "
+        "columns, both keep their path locks in memory and do not sync.\n"
+        "The control compares the tuned upstream with itself, so its distance from 1 shows the error.",
         requests("local", "local disk"),
         requests("s3", f"S3, {result['s3_latency_ms']} ms per request"),
         figures(result, *(row for row in OPENVIKING_ROWS if row.key in result)),
@@ -371,8 +375,14 @@ def rclone(result: dict) -> list[str]:
     ]
 
 
+def ragfs_columns(measured) -> dict[str, str]:
+    """The columns for the two values of `content_revalidate_ms`. Results from before that setting have only one."""
+    return {"ragfs": "RAGFS, 60000", **({"checked": "RAGFS, 0"} if "checked" in measured else {})}
+
+
 def mount(result: dict) -> list[str]:
-    names = {"ragfs": "RAGFS", "exclusive": "`--exclusive`", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
+    names = {**ragfs_columns(result["ms"]["warm_read"]), "exclusive": "`--exclusive`"}
+    names |= {"rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
     result = result | {"untar_speedup": result["ms"]["untar"]["rclone"] / result["ms"]["untar"]["ragfs"]}
 
     def work(row: str, name: str) -> str:
@@ -732,7 +742,7 @@ def fsspec(result: dict) -> list[str]:
         "large": "all of a file of 8 MiB",
         "part": "64 KiB of a file of 8 MiB",
     }
-    names = {"ragfs": "RAGFS", "s3fs": "s3fs", "filecache": "`filecache`"}
+    names = {**ragfs_columns(result["stale"]), "s3fs": "s3fs", "filecache": "`filecache`"}
 
     def times(kind: str, title: str, column: str, key: str) -> str:
         rows = [

@@ -368,8 +368,8 @@ class BoundTree {
 
 std::unique_ptr<BoundTree> make_bound_tree(const py::str& root, const py::str& config, const std::string& cache,
                                            const py::str& cache_dir, const std::string& cache_size,
-                                           std::optional<bool> exclusive, const std::string& durability,
-                                           double timeout_s, bool bypass_cache) {
+                                           std::optional<bool> exclusive, std::optional<int64_t> content_revalidate_ms,
+                                           const std::string& durability, double timeout_s, bool bypass_cache) {
   constexpr double kMaxTimeoutS = 86'400;
   if (std::isnan(timeout_s) || timeout_s < 0 || timeout_s > kMaxTimeoutS) {
     throw py::value_error("timeout must be between 0 (no limit) and 86400 seconds");
@@ -383,6 +383,7 @@ std::unique_ptr<BoundTree> make_bound_tree(const py::str& root, const py::str& c
                           .root = name_bytes(root),
                           .cache = {.url = cache, .size_bytes = cache_bytes, .directory = name_bytes(cache_dir)},
                           .exclusive = exclusive,
+                          .content_revalidate_ms = content_revalidate_ms,
                           .durability = durability};
   return std::make_unique<BoundTree>(choice, timeout_s, bypass_cache);
 }
@@ -393,7 +394,7 @@ void bind_tree(py::module_& module) {
   using py::arg;
   py::class_<BoundTree>(module, "_Tree")
       .def(py::init(&make_bound_tree), arg("root"), arg("config"), arg("cache"), arg("cache_dir"), arg("cache_size"),
-           arg("exclusive"), arg("durability"), arg("timeout"), arg("bypass_cache"))
+           arg("exclusive"), arg("content_revalidate_ms"), arg("durability"), arg("timeout"), arg("bypass_cache"))
       .def_static("default_config", [] { return name_object(config_file_of({})); })
       .def("warnings", &BoundTree::warnings)
       .def("close", &BoundTree::close)

@@ -4,6 +4,7 @@ storage:
     mounts:
       - path: /
         type: s3fs
+        content_revalidate_ms: 60000  # no other program may write the bucket
         s3:
           endpoint: http://s3:8333
           bucket: context

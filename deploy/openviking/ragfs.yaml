@@ -4,3 +4,5 @@ storage:
     cache:
       coordination:
         redis: {endpoints: ["redis://redis:6379"]}
+python:
+  content_revalidate_ms: 60000  # no other program may write the bucket

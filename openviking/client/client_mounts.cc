@@ -137,6 +137,9 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
   config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
   config.revalidate_ms = instance_.config().python.revalidate_ms;
+  // With its own cache, OpenViking's module also serves cached content without asking the storage.
+  config.content_revalidate_ms = instance_.config().python.content_revalidate_ms.value_or(
+      options_.has_openviking_cache ? config.revalidate_ms : 0);
   if (config.supports_exclusive()) config.exclusive = instance_.config().python.exclusive;
   config.is_openviking_storage = config.path == "/local";
   RAGFS_ASSIGN_OR_RETURN(const Durability durability, parse_durability(config.durability));
@@ -171,7 +174,6 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   return OpenedMount{.config = config,
                      .path = Path(PathView::from_normal(config.path)),
                      .backend = std::move(backend),
-                     .has_lock_sets = true,
                      .is_added_after_start = true};
 }
 

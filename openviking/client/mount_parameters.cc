@@ -112,6 +112,8 @@ void parse_cache_parameters(MountParameters& in, std::initializer_list<std::stri
     in.read(key, secs);
     if (secs > 0 && secs <= mount.revalidate_ms / 1000) mount.revalidate_ms = secs * 1000;
   }
+  in.read("content_revalidate_ms", mount.content_revalidate_ms);
+  if (mount.content_revalidate_ms < 0) in.reject("content_revalidate_ms must be 0 or more");
   if (!in.peek("exclusive").is_null() && !in.peek("exclusive").is_boolean()) in.reject("exclusive must be a boolean");
   bool exclusive = false;
   in.read("exclusive", exclusive);

@@ -235,6 +235,7 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   const Json cache = sections.value("cache", Json::object());
   options.is_openviking = cache.contains("runtime_enabled");
   options.config.cache.enabled = cache.value("enabled", Json()) != false || options.is_openviking;
+  options.has_openviking_cache = settings->files_use_provider && (options.is_openviking || !sections.contains("cache"));
   options.may_have_replicas = options.is_openviking && !uses_workspace_lock(conf);
   return load_keys(config.encryption, options);
 }

@@ -38,6 +38,7 @@ struct Options {
   bool is_openviking = false;  // the caller is OpenViking, and not a script
   // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
   bool may_have_replicas = false;
+  bool has_openviking_cache = false;    // ov.conf has `cachefs.backend: cache`
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
   GitOptions git;
   std::vector<std::string> warnings;  // about options that have no effect

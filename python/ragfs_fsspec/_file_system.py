@@ -69,6 +69,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     cache_dir: with root, a directory for the cache on disk.
     cache_size: with root, the size of the cache in cache_dir, or else in memory, in bytes or like "2GiB".
     exclusive: whether only RAGFS changes the bucket or the database.
+    content_revalidate_ms: how long cached content of S3 or a database is served without a check; 0 by default.
     durability: "sync" (the default), "atomic" or "none".
     timeout: the time limit of each read or change, in seconds; 0 means no limit.
     bypass_cache: read from the backend instead of the cache.
@@ -89,6 +90,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         cache_dir: Name | None = None,
         cache_size: int | str | None = None,
         exclusive: bool | None = None,
+        content_revalidate_ms: int | None = None,
         durability: Literal["sync", "atomic", "none"] | None = None,
         timeout: float = 0,
         bypass_cache: bool = False,
@@ -99,9 +101,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         # pybind11 would quote all arguments in its TypeError, and a URL may contain a password.
         if not isinstance(bypass_cache, bool) or not isinstance(exclusive, bool | None):
             raise TypeError("exclusive and bypass_cache must be True or False")
+        if content_revalidate_ms is not None:
+            if type(content_revalidate_ms) is not int:
+                raise TypeError("content_revalidate_ms must be an integer")
+            if not 0 <= content_revalidate_ms <= 86_400_000:
+                raise ValueError("content_revalidate_ms must be between 0 and 86400000")
         super().__init__(use_listings_cache=False)
         texts = ("" if value is None else str(value) for value in (root, config, cache, cache_dir, cache_size))
-        options = (*texts, exclusive, str(durability or ""), float(timeout or 0), bypass_cache)
+        options = (*texts, exclusive, content_revalidate_ms, str(durability or ""), float(timeout or 0), bypass_cache)
         self._tree = _trees.shared_tree(_trees.TreeOptions._make(options))
 
     @classmethod

@@ -24,6 +24,7 @@ class TreeOptions(NamedTuple):
     cache_dir: str
     cache_size: str
     exclusive: bool | None
+    content_revalidate_ms: int | None
     durability: str
     timeout: float
     bypass_cache: bool
@@ -60,7 +61,9 @@ def shared_tree(options: TreeOptions) -> _Tree:
         tree = _Tree(*options)
     except ValueError as error:
         # The messages are those of the command, which spells the options differently.
-        options_of_command = r"(?<!\S)--(root|config|cache-dir|cache-size|cache|exclusive|durability)\b"
+        options_of_command = (
+            r"(?<!\S)--(root|config|cache-dir|cache-size|cache|exclusive|content-revalidate-ms|durability)\b"
+        )
         raise ValueError(re.sub(options_of_command, lambda name: name[1].replace("-", "_"), str(error))) from None
     _opened.add(tree)
     for warning in tree.warnings():

@@ -10,7 +10,7 @@ namespace {
 Result<void> commit_root(BackendCacheState& backend, Deadline deadline) {
   const ObjectId root = backend.object_id(PathView(), ObjectKind::subtree);
   RAGFS_ASSIGN_OR_RETURN(Coordinator::Intent intent, backend.coordinator->begin({root}, {}, deadline));
-  RAGFS_RETURN_IF_ERROR(backend.coordinator->commit(std::move(intent), {&kNoWriteObject, 1}, 0));
+  RAGFS_RETURN_IF_ERROR(backend.coordinator->commit(std::move(intent), {}, 0));
   return {};
 }
 

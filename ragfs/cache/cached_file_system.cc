@@ -88,7 +88,7 @@ void CachedFileSystem::discard(PathView file) {
   // forces a revalidation, and the file's unchanged version would then confirm the stale entry.
   const ObjectId object = identity().object_id(file, ObjectKind::file);
   auto intent = coordinator().begin({object}, /*covering=*/{}, Deadline::in_ms(kTimeoutMs));
-  if (intent) (void)coordinator().commit(*std::move(intent), {&kNoWriteObject, 1}, /*may_land_for_ms=*/0, kTimeoutMs);
+  if (intent) (void)coordinator().commit(*std::move(intent), /*discovered=*/{}, /*may_land_for_ms=*/0, kTimeoutMs);
 }
 
 void CachedFileSystem::warm_in_background() {

@@ -15,7 +15,6 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/cache_core.h"
-#include "ragfs/cache/edit_guard.h"
 #include "ragfs/cache/known_lock_files.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
@@ -168,7 +167,6 @@ class CachedFileSystem final : public FileSystem {
 
   BackendCacheState& identity() const { return *mount_.identity(); }
   LockFileCache& lock_files() { return lock_files_; }
-  EditGuard edit_guard() { return {mount_, core_->reader(), replies_}; }
   Coordinator& coordinator() const { return *identity().coordinator; }
 
   // The methods from here to warm_subtree() mostly forward to OutsideChanges, BatchReader, WritePath, Verifier and
@@ -201,12 +199,15 @@ class CachedFileSystem final : public FileSystem {
 
   // True if the mount currently expects no outside changes, and so serves old entries before it revalidates them.
   bool is_exclusive() const { return mount_.ages().is_exclusive(); }
+  bool checks_content(PathView path) const { return mount_.uses_cache() && mount_.checks_content(path); }
   // Returns a message for the operator that says why the last scan was incomplete, or "" if there is no problem.
   std::string scan_warning() const;
   uint64_t count(CacheCounter counter) const { return mount_.counters().read(counter); }
   // Latencies of the backend calls for missed files and listings.
   LatencySnapshot backend_reads() const { return mount_.read_latency().snapshot(); }
   LatencySnapshot backend_listings() const { return mount_.list_latency().snapshot(); }
+  // Those of backend_reads() that only confirmed what the cache already had.
+  LatencySnapshot content_checks() const { return mount_.check_latency().snapshot(); }
 
  private:
   const std::shared_ptr<FileSystem> backend_;

@@ -54,10 +54,11 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       omits_directory_check_(config.exclusive || config.is_openviking_storage),
       hard_links_(config.version_probes.file ? std::make_unique<HardLinkCheck>(clock, config.version_probes) : nullptr),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
+      content_age_ns_(config.content_revalidate_ms.transform([](int64_t ms) { return ms * kNsPerMs; })),
+      is_in_lock_set_(config.is_in_lock_set),
       ages_(clock, *identity_, due_age_ns(config), config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
-      served_versions_(config.guards_edits ? std::make_unique<ServedVersions>(clock, backend.traits()) : nullptr),
       enabled_(config.enabled),
       confirmations_(backend, ages_, max_confirmation_slots(config), config.checks_access) {
   if (config.enabled && cacheable_) identity_->cached.store(true);

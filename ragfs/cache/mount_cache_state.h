@@ -11,6 +11,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "ragfs/base/latency_histogram.h"
@@ -20,7 +21,6 @@
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/hard_link_check.h"
-#include "ragfs/cache/coherence/served_versions.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/file_system.h"
@@ -42,6 +42,10 @@ struct MountCacheConfig {
   HardLinkCheck::Probes version_probes;  // set for a local directory whose entries can be older than one second
   // An entry is revalidated when it is older than this; 0 = never.
   int64_t revalidate_ms = 0;
+  // If set, a read checks a file's content with the backend, unless that was done within this time; see ContentChecker.
+  std::optional<int64_t> content_revalidate_ms;
+  // Returns whether a lock set of this process covers a path of the mount. It must not block. May be empty.
+  std::function<bool(PathView)> is_in_lock_set;
   // If true, no other program is expected to write the backend. An entry that is older than `revalidate_ms` is then
   // served first and revalidated afterwards; see AgePolicy.
   bool exclusive = false;
@@ -59,7 +63,6 @@ struct MountCacheConfig {
   int64_t scan_requests_per_minute = 0;
   std::shared_ptr<ObjectLockSupport> object_locks;  // for KnownLockFiles; nullptr unless the backend is an object store
   CachePolicyConfig policy;
-  bool guards_edits = false;  // if true, the mount records the versions that it serves, for EditGuard
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
   std::function<void(PathView)> on_outside_change;
@@ -114,6 +117,14 @@ class MountCacheState {
 
   // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
   const AgePolicy& ages() const { return ages_; }
+  // True if a read of `path` needs a recent check of its content. The summaries need none, because they are derived
+  // from other files, and one request of OpenViking reads many of them.
+  bool checks_content(PathView path) const {
+    return content_age_ns_.has_value() && path.name() != ".abstract.md" && path.name() != ".overview.md";
+  }
+  // How long such a check lasts. Requires checks_content().
+  int64_t content_age_ns() const { return content_age_ns_.value_or(0); }
+  bool is_in_lock_set(PathView path) const { return is_in_lock_set_ && is_in_lock_set_(path); }
   // True if a listing that was read at `listed_at_ns` (CacheClock::now_ns()) is recent enough to prove that `path` is
   // absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
@@ -151,14 +162,13 @@ class MountCacheState {
     }
   }
 
-  // nullptr unless MountCacheConfig::guards_edits is set.
-  ServedVersions* served_versions() const { return served_versions_.get(); }
-
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
   // The latencies of the backend calls that read files and listings after a miss.
   LatencyHistogram& read_latency() const { return read_latency_; }
   LatencyHistogram& list_latency() const { return list_latency_; }
+  // Those reads of read_latency() that only confirmed what the cache already had.
+  LatencyHistogram& check_latency() const { return check_latency_; }
 
  private:
   void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
@@ -172,10 +182,11 @@ class MountCacheState {
   const bool omits_directory_check_;
   const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::version_probes
   const int64_t max_age_ns_;                         // the shorter of `revalidate_ms` and the TTL
+  const std::optional<int64_t> content_age_ns_;
+  const std::function<bool(PathView)> is_in_lock_set_;
   AgePolicy ages_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
-  const std::unique_ptr<ServedVersions> served_versions_;
   std::atomic<bool> enabled_;
   std::atomic<bool> is_unmounted_{false};
   ScanListener* scanner_ = nullptr;
@@ -184,6 +195,7 @@ class MountCacheState {
   CacheCounters counters_;
   mutable LatencyHistogram read_latency_;
   mutable LatencyHistogram list_latency_;
+  mutable LatencyHistogram check_latency_;
 };
 
 }  // namespace ragfs

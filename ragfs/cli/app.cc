@@ -117,6 +117,10 @@ class CommandLine {
     app_.add_flag_function(
         "--exclusive", [&options](int64_t count) { options.exclusive = count > 0; },
         "no other program writes the storage, so serve old entries before checking them");
+    app_.add_option("--content-revalidate-ms", options.content_revalidate_ms,
+                    "how long cached content of S3 or a database is served without a check (default: 0)")
+        ->type_name("MS")
+        ->check(CLI::Range(int64_t{0}, int64_t{86'400'000}).description(""));
   }
 
   void add_list_commands() {
@@ -413,8 +417,9 @@ std::string ignored_global_option(const CLI::App& app) {
     return std::ranges::count(names, command) > 0;
   };
   if (app.count("--timeout") > 0 && is_one_of({"serve", "mount"})) return "--timeout";
-  if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats", "locks"})) return "--durability";
-  if (app.count("--exclusive") > 0 && is_one_of({"cache", "disk", "stats", "locks"})) return "--exclusive";
+  for (const char* const option : {"--durability", "--exclusive", "--content-revalidate-ms"}) {
+    if (app.count(option) > 0 && is_one_of({"cache", "disk", "stats", "locks"})) return option;
+  }
   const bool supports_bypass = !is_one_of(
       {"serve", "mount", "tour", "cache", "disk", "stats", "locks", "monitoring", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";

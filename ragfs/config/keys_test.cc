@@ -186,6 +186,8 @@ const std::vector<Row>& rows() {
       {"storage.agfs.encryption.root_key_env", "KEY", "\"KEY\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.encryption.root_key_file", "/key", "\"/key\"", "[]", "a list is not allowed", ""},
       {"python.revalidate_ms", "1000", "1000", "0", "an integer from 1 to 86400000 (ms)", ""},
+      {"python.content_revalidate_ms", "1000", "1000", "-1", "an integer from 0 to 86400000 (ms)", ""},
+      {"storage.agfs.mounts[0].content_revalidate_ms", "1000", "1000", "-1", "an integer from 0 to 86400000 (ms)", ""},
       {"python.exclusive", "false", "false", "2", "true or false", ""},
       {"storage.agfs.mounts[0].exclusive", "true", "true", "2", "true or false", ""},
       {"python.metrics_listen", "127.0.0.1:9464", "\"127.0.0.1:9464\"", "[]", "a list is not allowed", ""},

@@ -453,6 +453,10 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
     if (!key.path.ends_with(".lock_expire_secs")) config.warnings.push_back(std::move(key.message));
   }
   assign_provider(settings);
+  // With its own cache, OpenViking's module also serves cached content without asking the storage.
+  for (MountConfig& mount : config.mounts) {
+    if (settings.files_use_provider && mount.supports_exclusive()) mount.content_revalidate_ms = mount.revalidate_ms;
+  }
   return settings;
 }
 

@@ -179,7 +179,8 @@ class UnusedKeyRules {
   }
 
   void add_mount_rules(const MountConfig& mount) {
-    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "exclusive", "cached_grep"};
+    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "content_revalidate_ms", "exclusive",
+                                                                "cached_grep"};
     const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
     const std::string never_cached = fmt::format("on {}, which is never cached; use another type", mount.type);
     unused_if(control, cache_keys, never_cached);
@@ -189,6 +190,10 @@ class UnusedKeyRules {
     const bool asks_exclusive = mount.exclusive.value_or(false) && !control;
     unused_if(asks_exclusive && !mount.supports_exclusive(), {"exclusive"},
               fmt::format("on {}; use s3fs or sqlfs", mount.type));
+    unused_if(!mount.supports_exclusive(), {"content_revalidate_ms"},
+              fmt::format("on {}; use s3fs or sqlfs", mount.type));
+    unused_if(asks_exclusive && mount.content_revalidate_ms < mount.revalidate_ms, {"content_revalidate_ms"},
+              "with exclusive; unset that", RuleKind::if_mentioned);
     unused_if(asks_exclusive && config_.cache.shared, {"exclusive"}, "with cache.shared; unset that");
     unused_if(mount.encrypted && control, {"encrypted"},
               fmt::format("on {}, which is never encrypted; use another type", mount.type), RuleKind::if_mentioned);

@@ -158,7 +158,6 @@ class Coordinator {
   // It ignores interrupts, and keeps trying for `timeout_ms`.
   // `discovered` lists the affected objects that only the backend call has found, such as a symlink's target. If the
   // outcome of that call is unknown, `may_land_for_ms` is how long it may still take effect; otherwise it is 0.
-  // `discovered` ends with kNoWriteObject if the mutation has replaced no file's content.
   // Errors: cache_not_updated.
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
                            int64_t timeout_ms = kCommitTimeoutMs);

@@ -206,8 +206,7 @@ void IntentLock::append_to_lock_log() {
 }
 
 bool IntentLock::close(uint64_t id) const {
-  LogEntry commit{.kind = LogEntryKind::commit, .id = id, .objects = changed_};
-  declare_no_write(commit.objects);  // only the mutation's last commit can tell whether it has written
+  const LogEntry commit{.kind = LogEntryKind::commit, .id = id, .objects = changed_};
   const Result<LogReply> reply = exchange(&commit);
   return reply && reply->intent_was_open;
 }

@@ -64,17 +64,6 @@ inline bool is_kept_lock(const LogEntry& entry) {
   return entry.kind == LogEntryKind::intent && !entry.objects.empty() && entry.objects.back() == kKeptLockObject;
 }
 
-// If this is the last object of a commit, the commit invalidates its objects as usual, but RAGFS has replaced no file's
-// content. Examples are a refused mutation, a chmod and a flush of the cache. EditGuard must not take these for writes.
-inline constexpr ObjectId kNoWriteObject = 14;
-inline bool reports_no_write(const LogEntry& entry) {
-  return entry.kind == LogEntryKind::commit && !entry.objects.empty() && entry.objects.back() == kNoWriteObject;
-}
-// Leaves a full list as it is, so that its commit counts as a write.
-inline void declare_no_write(std::vector<ObjectId>& objects) {
-  if (objects.size() < kMaxLogObjects) objects.push_back(kNoWriteObject);
-}
-
 struct LogReply {
   // The log's latest position, which is at least 1. If the request has appended an entry, this is that entry's
   // position.

@@ -1,7 +1,7 @@
 // The records form a set-associative table, like a processor's cache. An object's hash selects a set of 16 words: one
 // header and 15 records.
-// - A record has the log position in bits 17 to 63, two flags in bits 15 and 16, and a tag in bits 0 to 14. The tag is
-//   a part of the object's hash. Objects with the same set and tag share a record, whose position only increases.
+// - A record has the log position in bits 16 to 63, the mark flag in bit 15, and a tag in bits 0 to 14. The tag is a
+//   part of the object's hash. Objects with the same set and tag share a record, whose position only increases.
 // - A full set evicts its oldest record, and stores that record's position in the header. The header is therefore an
 //   upper bound for the last change of every object of the set that has no record.
 // - The header also has the open flag, which is set while an open intent names any object of the set. All objects of
@@ -27,19 +27,12 @@ constexpr size_t kSetsPerKind = size_t{1} << 16;
 constexpr size_t kSetCount = 2 * kSetsPerKind;
 constexpr size_t kWordsPerSet = 16;
 constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
-// The sets are followed by this many words for shows_write(). They keep the record of a write when a record with a flag
-// replaces it. Objects with the same index evict each other.
-constexpr size_t kReplacedWrites = size_t{1} << 16;
-constexpr size_t kRecordTableWords = kRecordCount + kReplacedWrites;
-constexpr size_t kRecordTableBytes = kRecordTableWords * sizeof(uint64_t);
-constexpr int kRecordPositionShift = 17;
+constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
+constexpr int kRecordPositionShift = 16;
 constexpr uint64_t kSetOpenFlag = 1;
 // Set in an object's record if the record was last updated by a mark of this process, and not by a commit or an expiry.
 // Older cache entries of the object then need a revalidation instead of being misses.
 constexpr uint64_t kMarkFlag = uint64_t{1} << 15;
-// Set in an object's record if the record was last updated by a commit with kNoWriteObject.
-constexpr uint64_t kNoWriteFlag = uint64_t{1} << 16;
-constexpr uint64_t kRecordFlags = kMarkFlag | kNoWriteFlag;
 constexpr uint64_t kRecordTagMask = kMarkFlag - 1;
 constexpr size_t kSubtreeKind = 1;
 
@@ -56,7 +49,6 @@ size_t word_index(ObjectId object, size_t word) {
   return (word / kPartWords * kSetCount + set) * kPartWords + word % kPartWords;
 }
 size_t header_index(ObjectId object) { return word_index(object, 0); }
-size_t replaced_write_index(ObjectId object) { return kRecordCount + object % kReplacedWrites; }
 
 // Anonymous pages use no memory until they are written.
 std::atomic<uint64_t>* map_record_table() {
@@ -126,18 +118,11 @@ bool LogView::shows_no_change(ObjectId object, Stamp stamp) const noexcept {
   return stamp.epoch == epoch_ && stamp.position >= std::max(last_gap_.load(), position_in(find_record(object)));
 }
 
-bool LogView::shows_write(ObjectId object, Stamp stamp) const noexcept {
-  uint64_t record = find_record(object);
-  if ((record & kRecordFlags) != 0) record = records_[replaced_write_index(object)].load();
-  return (record & kRecordTagMask) == record_tag(object) && position_in(record) > stamp.position &&
-         stamp.epoch == epoch_;
-}
-
 void LogView::reset(uint64_t epoch) {
   ++resets_;
   if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
     // madvise() fails if the pages are locked in memory, so clear the table word by word.
-    for (size_t index = 0; index < kRecordTableWords; ++index) records_[index] = 0;
+    for (size_t index = 0; index < kRecordCount; ++index) records_[index] = 0;
   }
   if (position() != 0) {
     for (LastChanges& changes : last_changes_) changes.previous = changes.latest = 0;
@@ -179,8 +164,7 @@ void LogView::apply_entry(const LogEntry& entry) {
   if (entry.kind == LogEntryKind::mark) return apply_mark(entry);
   if (entry.kind == LogEntryKind::intent) return open_intent(entry);
   if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
-    const uint64_t flags = reports_no_write(entry) ? kNoWriteFlag : 0;
-    for (const ObjectId object : entry.objects) raise_record(object, entry.position, flags);
+    for (const ObjectId object : entry.objects) raise_record(object, entry.position, /*flags=*/0);
   }
   if (const auto intent = open_intents_.extract(entry.id)) close_objects(intent.mapped());
 }
@@ -228,12 +212,7 @@ void LogView::raise_record(ObjectId object, uint64_t position, uint64_t flags) {
   if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
     changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
   }
-  std::atomic<uint64_t>& record = claim_record(object);
-  // The comparison includes the flags, so it holds only for a write of this object.
-  if (flags != 0 && (record & (kRecordFlags | kRecordTagMask)) == record_tag(object)) {
-    records_[replaced_write_index(object)] = record.load();
-  }
-  record.store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
+  claim_record(object).store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
   uint64_t& highest = summaries_[object_kind(object)].highest_record;
   highest = std::max(highest, position);
 }

@@ -63,9 +63,6 @@ class LogView {
   // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
   // entry.
   bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
-  // True if the view has applied a commit of `object` after `stamp`. Unlike check(), this ignores marks, open intents
-  // and commits with kNoWriteObject. It returns false if the view cannot tell, for example in another epoch.
-  bool shows_write(ObjectId object, Stamp stamp) const noexcept;
   // Returns the recent log entries that tell which children of a listing have changed. The history includes all log
   // entries up to the position of now().
   const ListingHistory& listing_history() const noexcept { return listing_history_; }

@@ -159,7 +159,6 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
 
 void MutationAnnouncer::add_discovered(IntentState& intent, std::span<const ObjectId> discovered) const {
   for (const ObjectId object : discovered) {
-    if (object == kNoWriteObject) return declare_no_write(intent.entry.objects);
     if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;
     intent.entry.objects.push_back(object);
     // The intent did not name this object, so readers learn of it only from the commit. The writer's wait for the
@@ -227,7 +226,6 @@ void MutationAnnouncer::invalidate(std::vector<ObjectId> objects, Deadline deadl
   const std::shared_ptr<LogSession> session = follower_.session();
   if (session == nullptr || session->grant.log == nullptr) return;
   limit_objects(objects);
-  declare_no_write(objects);
   const LogEntry entry{.kind = LogEntryKind::commit, .id = follower_.next_id(), .objects = std::move(objects)};
   if (!follower_.exchange(*session, &entry, kWriteRingTimeoutMs, deadline)) return;
   sleep_before_deadline(after_read_lease(*session), deadline);

@@ -159,6 +159,15 @@ Result<Bytes> BackendFileSystem::read(const Context& ctx, PathView path, uint64_
 }
 
 Result<FileContent> BackendFileSystem::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  if (!range.cached_version.empty() && !traits().costs.conditional_reads) {
+    Result<FileStatus> status = run(Operation::version, path, [&] { return backend_->stat(ctx, path); });
+    RAGFS_RETURN_IF_ERROR(status);
+    if (status->version == range.cached_version && !flags_of(status).aliased) {
+      const FileInfo& info = status->info;
+      return FileContent{.meta = {info.size, info.mode, info.mtime_ns, std::move(status->version)},
+                         .is_unchanged = true};
+    }
+  }
   Result<FileContent> content = run(Operation::read, path, [&] { return backend_->read(ctx, path, range); });
   if (!content) return content;
   if (Result<void> same = check_expected_version(path, range, content->meta.version); !same) {

@@ -44,11 +44,12 @@ class WalkSource {
   FileSystem& fs() const { return fs_; }
   const Context& ctx() const { return ctx_; }
 
-  // As FileSystem::read_dir() and read().
+  // As FileSystem::read_dir(), read() and read_many().
   virtual Result<std::vector<FileInfo>> list(PathView dir) { return fs_.read_dir(ctx_, dir, list_options_); }
   virtual Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) {
     return fs_.read(ctx_, file, offset, size);
   }
+  virtual std::vector<Result<Bytes>> read_many(std::span<const PathView> files) { return fs_.read_many(ctx_, files); }
 
   // The three prefetch methods return any complete listings. The walk calls list() for the directories that it still
   // lacks. An error counts as that of listing the directory that the walk needs next.

@@ -139,7 +139,8 @@ Result<void> File::open_stored(PathView path, int flags) {
   // that has opened the file with O_TRUNC may do that. This open is for writing without O_TRUNC, so make the file
   // `clean`.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
-  if (contents_.is_all_staged()) return {};
+  // Staged data that has been uploaded may be outdated by now, like any other copy.
+  if (contents_.is_all_staged() && (state_ != FileState::clean || !tree_.checks_content(path))) return {};
   RAGFS_RETURN_IF_ERROR(check_outcome(path));
   // In an outage, an open for reading is not retried. An open for writing is retried, because a shell would lose the
   // output of the command if the open of a redirection failed.

@@ -71,7 +71,9 @@ bool StoredFile::accept(const FileContent& content) {
 }
 
 Result<void> StoredFile::open(PathView path, OpenCheck check) {
-  if (pinned_) return {};
+  // If the mount checks the content of files, each open asks the storage, even if the file is already open.
+  const bool must_ask = check == OpenCheck::readable_to_end && state_ == State::current && tree_.checks_content(path);
+  if (pinned_ && !must_ask) return {};
   const bool knows_version = !is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_;
   // Even if the file's version is already known, check that the version is still readable. Another program may have
   // replaced the file while the cache has only a part of the old version, and the reader would then fail in the middle
@@ -79,7 +81,7 @@ Result<void> StoredFile::open(PathView path, OpenCheck check) {
   const bool checks_again = check == OpenCheck::readable_to_end && state_ == State::current &&
                             tree_.traits(path).costs.at_least(CallCost::local_query);
   if (knows_version && !checks_again) return {};
-  if (content_hash_) {
+  if (content_hash_ && !must_ask) {
     pinned_ = tree_.try_read(path);
     if (pinned_ && hash64(pinned_->view()) == *content_hash_) return {};
     pinned_.reset();
@@ -88,7 +90,7 @@ Result<void> StoredFile::open(PathView path, OpenCheck check) {
   if (content && accept(*content)) return {};
   if (content || was_replaced(content)) return fail_at(ErrorCode::stale_handle, path);
   // Let the open succeed in an outage if the version is known, because the kernel's cached pages may serve the reads.
-  if (knows_version) return {};
+  if (knows_version && !must_ask) return {};
   return std::unexpected(content.error());
 }
 

@@ -213,6 +213,11 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
     mount.writer_lock =
         std::make_shared<SoleWriterLock>(host_tree_of(mount.config, *mount.backend), detail_of(mount.config));
   }
+  mount.is_in_lock_set = [weak = std::weak_ptr(locks_), root = mount.path](PathView path) {
+    const std::shared_ptr<PathLocks> locks = weak.lock();
+    const Result<Path> absolute = Path::concat(root, path);
+    return locks != nullptr && absolute && locks->is_in_lock_set(*absolute);
+  };
   return catch_exhaustion([&] { return cache()->wrap(mount, warnings); });
 }
 
@@ -298,6 +303,23 @@ bool Instance::reads_whole(PathView path) const {
 bool Instance::is_remote(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
   return mount && mount->file_system->traits().costs.at_least(CallCost::round_trip);
+}
+
+bool Instance::checks_content(PathView path) const {
+  const Result<Mount> mount = table().mount_of(path);
+  if (!caching_ || !mount || !mount->file_system->traits().costs.at_least(CallCost::local_query)) return false;
+  return cache()->checks_content(mount->path, path.relative_to(mount->path));
+}
+
+Result<FileInfo> Instance::confirm_if_missing(const Context& ctx, PathView path, Result<FileInfo> info) {
+  if (info || info.error().code != ErrorCode::not_found || !checks_content(path)) return info;
+  // A read confirms the absence with one request, whereas a stat of an object store needs two.
+  const Result<Bytes> start = fs().read(ctx, path, 0, 1);
+  if (!start && start.error().code == ErrorCode::permission_denied) return info;  // the caller may only want to write
+  if (!start && start.error().code != ErrorCode::is_a_directory) return std::unexpected(start.error());
+  Context uncached = ctx;
+  uncached.bypass.cache = true;
+  return fs().stat(uncached, path);
 }
 
 bool Instance::is_mount_root(PathView path) const {

@@ -1807,6 +1807,7 @@ components:
               description: How often all entries came to need revalidation, by cause.
               additionalProperties: {type: integer, minimum: 0}
             upgrade_period_left_ms: {type: integer, minimum: 1, description: Absent outside an upgrade period.}
+            check_advice: {type: string, description: Present if checks of unchanged files take most of the time.}
             scan_warning: {type: string, description: Why the last scan was incomplete. Absent if it was complete.}
     CacheStats:
       type: object

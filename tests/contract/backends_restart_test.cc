@@ -43,7 +43,8 @@ Store s3_store(const std::string& dir) {
   const s3_test::S3Server& server = s3_test::S3Server::shared();
   const s3::S3Config config = server.fresh_config();
   std::ofstream(dir + "/secret") << config.secret_access_key.value();
-  return {fmt::format("type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
+  return {fmt::format("content_revalidate_ms: 60000, type: s3fs, "
+                      "s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
                       "secret_access_key_file: secret}}",
                       config.bucket, config.endpoint, config.prefix, config.access_key_id),
           as_file_system(s3::S3Backend::open(config)).value(),
@@ -57,8 +58,8 @@ std::string backdate_statement(const std::string& path) {
 Store sqlite_store(const std::string& dir) {
   SqlConfig config;
   config.db_path = dir + "/tree.db";
-  return {"type: sqlfs, sql: {db_path: tree.db}", as_file_system(SqlBackend::open(config)).value(),
-          [config](const auto& path) {
+  return {"content_revalidate_ms: 60000, type: sqlfs, sql: {db_path: tree.db}",
+          as_file_system(SqlBackend::open(config)).value(), [config](const auto& path) {
             auto connection = sql::SqliteConnection::open({config.db_path, 5'000});
             ASSERT_TRUE((*connection)->run(backdate_statement(path), {}, Deadline::never()).has_value());
           }};
@@ -68,7 +69,8 @@ template <Database kKind>
 Store server_store(const std::string& dir) {
   const SqlConfig config = sql_test::SqlServer::shared(kKind).fresh_config();
   std::ofstream(dir + "/secret") << config.server.password.value() << '\n';
-  return {fmt::format("type: sqlfs, sql: {{backend: {}, port: {}, user: {}, password_file: secret, database: {}}}",
+  return {fmt::format("content_revalidate_ms: 60000, "
+                      "type: sqlfs, sql: {{backend: {}, port: {}, user: {}, password_file: secret, database: {}}}",
                       kKind == Database::postgresql ? "postgresql" : "mariadb", config.server.port, config.server.user,
                       config.server.database),
           as_file_system(SqlBackend::open(config)).value(),

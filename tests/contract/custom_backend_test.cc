@@ -41,6 +41,10 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     EXPECT_LT(backend->reads, 10);
     ASSERT_EQ(kind(fs.write({}, P("/m/f"), "+new", 0, WriteFlag::append)), "ok");
     EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "old+new");
+    if (!process_local) {
+      ASSERT_EQ(kind(backend->write({}, P("/f"), "outside", 0, WriteFlag::create, {})), "ok");
+      EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "outside");
+    }
     EXPECT_EQ(kind(fs.read({.bypass = {.cache = true}}, P("/m/throws"), 0, 0)), "internal");
   }
 }

@@ -10,9 +10,10 @@ import urllib.request
 import pytest
 
 from harness.command import PROGRAM
-from harness.config import agfs_config, local_mount, write_config
+from harness.config import HITS, agfs_config, local_mount, write_config
 from harness.demo_nodes import Node, Site
 from harness.module_process import ModuleProcess
+from harness.s3_deployed import put_objects
 from harness.s3_servers import KEY, SECRET
 from harness.support import run
 
@@ -24,7 +25,7 @@ MIB = 1 << 20
 def site(tmp_path, s3_root):
     with Site(tmp_path, PROGRAM) as made:
         made.variables = {**os.environ, "TOKENS": made.variables["TOKENS"], "RAGFS_TOKEN": made.token}
-        made.mount = {"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}
+        made.mount = {"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}, **HITS}
         yield made
 
 
@@ -114,7 +115,7 @@ def test_first_download_after_an_outside_overwrite_is_whole(tmp_path, minio, s3_
     assert md5((m / "fuse").read_bytes()) == md5(new)
 
     settings = {"endpoint": minio, "region": "us-east-1", "access_key_id": KEY, "secret_access_key": SECRET}
-    with ModuleProcess("s3fs", site.mount["s3"] | settings) as module:
+    with ModuleProcess("s3fs", site.mount["s3"] | settings | HITS) as module:
         module("read", "/local/python", 0, 8 * MIB)
         overwrite(new, ["python"])
         assert md5(module("read", "/local/python")) == md5(new)
@@ -163,3 +164,19 @@ def test_mount_shares_hits_too(redis, s3, site, mount, encrypted):
         s3.requests.clear()
         assert (m / name).read_text() == text
         assert [method for method, path, _ in s3.requests if path.endswith(name)] == []
+
+
+def test_each_open_checks_its_file_once_with_default_settings(minio, s3, s3_root, mount):
+    m = mount(s3_root, env=s3.env)
+    (m / "first").write_text("creates the epoch")
+    for name, size in ("small", 3), ("large", 3 * MIB):
+        os.listdir(m / ".")
+        put_objects(minio, {f"prefix/{name}": "o" * size})
+        time.sleep(2 * (name == "large"))  # the version of a younger large file confirms nothing
+        with open(m / name) as kept_open:
+            assert kept_open.read() == "o" * size
+            s3.requests.clear()
+            assert (m / name).read_text() == "o" * size
+            assert [method for method, path, _ in s3.requests if path.endswith(name)] == ["GET"]
+            put_objects(minio, {f"prefix/{name}": "n" * size})
+            assert (m / name).read_text() == "n" * size

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import history
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S, Mount
 from harness.hosts import Host
 from harness.levels import full
@@ -55,7 +55,7 @@ class PosixClient:
 def s3_config(folder: Path, redis_url: str) -> Path:
     """Each host caches in its own memory. The environment has the endpoint and the credentials."""
     agfs = {
-        "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
+        "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}, **HITS}],
         "cache": {"provider": "embedded", "coordination": {"redis": {"endpoints": [redis_url]}}},
     }
     write_config(folder / "ragfs.yaml", agfs_config(**agfs))

@@ -3,6 +3,10 @@
 import json
 from pathlib import Path
 
+# With this setting, a repeated read of S3 or a database is a hit. It is a key of a mount and of the section `python`.
+HITS = {"content_revalidate_ms": 60_000}
+HITS_OPTION = ("--content-revalidate-ms", "60000")
+
 
 def agfs_config(**agfs) -> dict:
     """A configuration with the given keys of storage.agfs. Add other sections with `|`."""

@@ -16,7 +16,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.support import reserved_port
 
 Files = dict[str, bytes]  # the content of each path
@@ -55,6 +55,9 @@ class Site(contextlib.ExitStack):
         return self.enter_context(reserved_port())
 
     def config(self, name: str, mount: dict, cache: dict) -> Path:
+        """The demos and their tests show hits, so a cached mount of S3 or a database gets the setting HITS."""
+        if mount["type"] in ("s3fs", "sqlfs") and cache.get("enabled", True):
+            mount = HITS | mount
         file = self.home / f"{name}.yaml"
         write_config(file, {"server": {"tokens_env": "TOKENS"}} | agfs_config(mounts=[mount], cache=cache))
         return file

@@ -16,7 +16,7 @@ from multiprocessing import Pipe, reduction
 from pathlib import Path
 
 from harness import history
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.hosts import Host
 from harness.s3_servers import KEY, SECRET
 from harness.workers import OURS, worker_env
@@ -73,6 +73,8 @@ class Node:
 
     `cache` is the section of a RAGFS_CONFIG file; without it, there is no such file. `options` go to the constructor.
     The option `ov_conf` is the path of that file.
+    A mount of S3 or a database gets the setting HITS, because a check of each read would hide the faults of the cache
+    protocol. With `checks_content`, it has the default instead.
     """
 
     def __init__(
@@ -82,8 +84,11 @@ class Node:
         cache: dict | None = None,
         options: dict | None = None,
         module: Path = OURS,
+        checks_content: bool = False,
         **variables: str,
     ):
+        needs_setting = tree[0] in ("s3fs", "sqlfs") and module == OURS and not checks_content
+        self._parameters = {**(HITS if needs_setting else {}), **tree[1]}
         self.tree, self.host, self._options = tree, host, {"service_name": "openviking", **(options or {})}
         config = agfs_config(cache=cache) if cache else None
         self._variables = {**os.environ, **worker_env(module, config), **(host.variables if host else {}), **variables}
@@ -114,7 +119,7 @@ class Node:
             self._process = self.host.call(spawn) if self.host else spawn()
         self.pid = self._process.pid
         try:
-            self.call("open", self._options, *self.tree)
+            self.call("open", self._options, self.tree[0], self._parameters)
         except RuntimeError:
             self.kill()
             raise

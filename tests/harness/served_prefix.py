@@ -1,7 +1,7 @@
 """A server and commands that mount one prefix of a bucket at /t."""
 
 from harness.command import ragfs
-from harness.config import agfs_config, s3_mount, write_config
+from harness.config import HITS, agfs_config, s3_mount, write_config
 from harness.redis_server import RedisServer
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
@@ -23,7 +23,7 @@ def serve(mount: dict, redis: RedisServer | None = None, /, **cache) -> Server:
     cache["prefetch"] = {"enabled": False}
     if redis:
         cache["coordination"] = {"redis": {"endpoints": [redis.url]}}
-    return Server(mounts=[mount], cache=cache, environment={"SECRET": SECRET})
+    return Server(mounts=[HITS | mount], cache=cache, environment={"SECRET": SECRET})
 
 
 def call(server: Server, route: str, path: str, data: bytes | None = None, status: int = 200) -> bytes:

@@ -1,31 +1,33 @@
-"""An edit, which reads a file before it locks and writes it, erases no change that the cache has hidden from it."""
+"""With default settings, a read returns the file's present content, so an edit keeps another program's change."""
 
 import contextlib
-import itertools
-import mmap
+import json
 import random
 import sqlite3
+import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import upstream
 from harness.command import ragfs
-from harness.nodes import Node, local_tree, new_s3_tree
-from harness.s3_deployed import put_objects, send, use_keys
+from harness.config import HITS_OPTION, agfs_config, write_config
+from harness.nodes import Node, new_s3_tree
+from harness.s3_deployed import put_objects, send, use_keys, without
 from harness.s3_faults import RandomFaults
-from harness.s3_proxy import Request, S3Proxy
+from harness.s3_proxy import DENIED, Request, S3Proxy
+from harness.server import Server
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import FULL, run, stress_seed
 from harness.workers import config_file
 
 NOTE = "/local/notes/note.md"
-REFUSAL = "LockAcquisitionError: .*another program has changed this file"
-BOUND_S = 0.5
 
 
 class Bucket:
-    """Like the next two classes, this is another program that uses the storage of `tree` without RAGFS."""
+    """Like the next class, this is another program that uses the storage of `tree` without RAGFS."""
 
     def __init__(self, store: str, url: str | None = None):
         self.tree, self._store = new_s3_tree(url or store), store
@@ -53,23 +55,10 @@ class Database:
         self.execute(f"DELETE FROM files WHERE path = '{path[6:]}'")
 
 
-class MappedFiles:
-    """inotify reports a write through mmap() only when the file is closed."""
-
-    def __init__(self, root, stack):
-        self.tree, self._root, self._stack = local_tree(root), root, stack
-
-    def write(self, path: str, content: bytes) -> None:
-        file = self._stack.enter_context((self._root / path.removeprefix("/local/")).open("r+b"))
-        self._stack.enter_context(mmap.mmap(file.fileno(), 0))[:] = content
-
-
 @pytest.fixture
 def other(request, tmp_path, stack):
     if request.param == "s3":
         return Bucket(request.getfixturevalue("minio"))
-    if request.param == "mmap":
-        return MappedFiles(tmp_path / "tree", stack)
     if request.param == "sqlite":
         file = tmp_path / "tree.db"
         connection = stack.enter_context(contextlib.closing(sqlite3.connect(file, timeout=60, isolation_level=None)))
@@ -83,247 +72,277 @@ def other(request, tmp_path, stack):
 
 
 def storages(*names: str):
-    quick = ("sqlite", "mmap")
-    cases = [pytest.param(name, marks=() if name in quick else pytest.mark.integration) for name in names]
+    cases = [pytest.param(name, marks=() if name == "sqlite" else pytest.mark.integration) for name in names]
     return pytest.mark.parametrize("other", cases, indirect=True)
 
 
-def serve_from_cache(node: Node, content: bytes, path: str = NOTE) -> None:
-    node.call("write", path, content)
-    node.wait_for_hit(path, content)
+def default_node(tree: tuple[str, dict], **options) -> Node:
+    return Node(tree, checks_content=True, **options)
 
 
-def lock_and_release(node: Node, method: str, *arguments) -> None:
-    node.call("pathlock_release", {}, node.call(method, {}, *arguments))
+def counter(node: Node, name: str) -> int:
+    return node.call("cache_stats")["counters"][name]
 
 
-def lock_as_an_edit(node: Node, path: str = NOTE) -> None:
-    lock_and_release(node, "pathlock_acquire_exact", path)
+class Watched(Bucket):
+    """A bucket behind a proxy. `on_request` may replace the store, as a handler of S3Proxy does."""
+
+    def __init__(self, store: str, stack):
+        self.on_request, self._replies = lambda request, forward: forward(request), []
+        super().__init__(store, stack.enter_context(S3Proxy(store, self._handle)).url)
+
+    def _handle(self, request, forward):
+        if ".ragfs-s3-" in request.target:
+            return forward(request)
+        reply = self.on_request(request, forward)
+        self._replies.append(f"{'LIST' if 'list-type' in request.query else request.method} {reply[0]}")
+        return reply
+
+    def requests_of(self, node: Node, expected: bytes | None, path: str = NOTE) -> list[str]:
+        self._replies.clear()
+        assert node.content(path) == expected
+        return list(self._replies)
 
 
-def assert_refused_once(node: Node, path: str = NOTE) -> None:
-    with pytest.raises(RuntimeError, match=REFUSAL):
-        lock_as_an_edit(node, path)
-    assert not node.call("pathlock_is_locked", {}, path)
-    lock_as_an_edit(node, path)
+@pytest.fixture
+def watched(minio, stack):
+    return Watched(minio, stack)
 
 
-@storages("s3", "sqlite", "postgresql", "mariadb", "mmap")
-def test_a_hidden_change_refuses_the_edit_once(other):
-    with Node(other.tree) as node:
-        serve_from_cache(node, b"old")
-        lock_as_an_edit(node)
-        time.sleep(0.05)  # so that a local file gets another time
-        other.write(NOTE, b"new")
-        assert node.content(NOTE) == b"old"
-        with pytest.raises(RuntimeError, match=REFUSAL):
-            lock_as_an_edit(node)
-        assert f"action=edit_refused path={NOTE}" in node.log()
-        assert node.content(NOTE) == b"new"
-        lock_as_an_edit(node)
+QUIET = {"scan_requests_per_minute": 0}
 
 
-@storages("s3", "sqlite")
-@pytest.mark.parametrize("options", [{}, {"pathlock": {"provider": "memory"}}], ids=["lock_files", "memory_locks"])
-def test_what_happens_between_the_read_and_the_lock(other, options):
-    with Node(other.tree, options=options) as node:
-        # The cache finds the change, and serves the new version to another caller.
-        serve_from_cache(node, b"old")
-        other.write(NOTE, b"new")
-        lock_and_release(node, "pathlock_acquire_tree", "/local/notes")
-        node.wait_for_hit(NOTE, b"new")
-        assert_refused_once(node)
-
-        # The edit would bring a removed file back.
-        serve_from_cache(node, b"old")
+@storages("s3", "sqlite", "postgresql", "mariadb")
+def test_each_kind_of_read_sees_a_change_at_once(other):
+    with default_node(other.tree) as node:
+        node.call("write", NOTE, b"first")
+        for content, read in (
+            (b"whole", lambda: node.content(NOTE)),
+            (b"range", lambda: node.call("read", NOTE, 0, 2) + node.call("read", NOTE, 2, 3)),
+            (b"batch", lambda: node.call("read_many", [NOTE, NOTE])[1]),
+        ):
+            node.names("/local/notes")
+            other.write(NOTE, content)
+            assert read() == content
+            checks, transferred = counter(node, "content_check"), counter(node, "bytes_from_backend")
+            assert read() == content
+            assert counter(node, "content_check") > checks and counter(node, "bytes_from_backend") == transferred
         other.remove(NOTE)
-        assert_refused_once(node)
-        assert node.content(NOTE) is None
+        assert node.content(NOTE) is None and "note.md" not in node.names("/local/notes")
 
-        # A batch has served the file.
+
+@pytest.mark.integration
+def test_a_check_is_one_request_and_upstream_needs_no_fewer(watched):
+    def requests_of_all_cases(node: Node) -> dict[str, list[str]]:
+        watched.write(NOTE, b"first")
+        sent = {"cold": watched.requests_of(node, b"first"), "unchanged": watched.requests_of(node, b"first")}
+        watched.write(NOTE, b"second")
+        sent["changed"] = watched.requests_of(node, b"second")
+        time.sleep(1)  # a version has its time in seconds
+        watched.write(NOTE, b"second")
+        sent["uploaded again"] = watched.requests_of(node, b"second")
+        watched.remove(NOTE)
+        sent["removed"] = watched.requests_of(node, None)
+        node.content(NOTE)
+        sent["missing"] = watched.requests_of(node, None)
+        watched.write(NOTE, b"third")
+        sent["created"] = watched.requests_of(node, b"third")
+        return sent
+
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", "/local/first", b"creates the epoch")
+        ours = requests_of_all_cases(node)
+    assert ours == {
+        "cold": ["GET 200"],
+        "unchanged": ["GET 304"],
+        "changed": ["GET 200"],
+        "uploaded again": ["GET 304"],
+        "removed": ["GET 404", "LIST 200"],
+        "missing": ["GET 404"],
+        "created": ["GET 200"],
+    }
+    with Node(watched.tree, module=upstream.directory()) as node:
+        theirs = requests_of_all_cases(node)
+    assert [case for case in ours if len(ours[case]) > len(theirs[case])] == []
+
+
+@pytest.mark.integration
+def test_large_files_and_revoked_access(watched):
+    old, new = b"o" * (3 << 20), b"n" * (3 << 20)
+    watched.write(NOTE, old)
+    time.sleep(2)  # the version of a younger large file confirms nothing
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", "/local/small", b"small")
+        assert node.content(NOTE) == old
+        assert watched.requests_of(node, old) == ["GET 304"]
+        watched.write(NOTE, new)
+        assert node.call("read", NOTE, 2 << 20, 3) == b"nnn"
+
+        node.names("/local")
+        watched.on_request = lambda request, forward: forward(request) if "list-type" in request.query else DENIED
+        for path in (NOTE, "/local/small"):
+            with pytest.raises(RuntimeError, match="permission denied"):
+                node.content(path)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("deviation", ["ignores the condition", "rejects the condition", "omits the time"])
+def test_a_store_without_a_usable_conditional_get_gets_a_head(watched, minio, deviation):
+    def store(request, forward):
+        if deviation != "omits the time":
+            return without(minio, ("if-none-match",), ignore="ignores" in deviation)(request)
+        status, headers, body = forward(request)
+        return status, {name: headers[name] for name in headers if (status, name) != (304, "last-modified")}, body
+
+    with default_node(watched.tree, cache=QUIET) as node:
         node.call("write", NOTE, b"old")
-        other.write(NOTE, b"new")
-        assert node.call("read_many", [NOTE]) == [b"old"]
-        assert_refused_once(node)
-
-
-# Calls that invalidate the cached note, whether they succeed or fail, but leave its content as it is.
-CALLS_WITHOUT_A_WRITE = [
-    ("cache_invalidate", NOTE),
-    ("cache_invalidate", "/local/notes"),
-    ("create", NOTE),
-    ("mkdir", NOTE),
-    ("chmod", NOTE, 0o600),
-    ("touch", NOTE),
-    ("mv", "/local/notes/missing.md", NOTE),
-    ("rm", "/local/notes", False),
-]
-
-
-@storages("s3", "sqlite")
-def test_a_call_that_writes_nothing_neither_prevents_nor_causes_a_refusal(other):
-    def attempt(caller: Node, call: tuple) -> None:
-        try:
-            caller.call(*call)
-        except RuntimeError as error:
-            assert call[0] in ("create", "mkdir", "chmod", "mv", "rm") and "AttributeError" not in str(error)
-
-    with Node(other.tree) as node, Node(other.tree) as replica:
-        for caller, call in itertools.product((node, replica), CALLS_WITHOUT_A_WRITE):
-            print("by the editor:" if caller is node else "by a replica:", call)
-            serve_from_cache(node, b"old")
-            other.write(NOTE, b"new")
-            attempt(caller, call)
-            assert_refused_once(node)
-
-            for is_read_again in (False, True):
-                serve_from_cache(node, b"old")
-                attempt(caller, call)
-                if is_read_again:
-                    node.wait_for_hit(NOTE, b"old")
-                lock_as_an_edit(node)
-
-            # The call does not make the editor forget an earlier write.
-            serve_from_cache(node, b"old")
-            replica.call("write", NOTE, b"written")
-            attempt(caller, call)
-            lock_as_an_edit(node)
-
-
-@storages("s3")
-def test_the_cache_commands_prevent_no_refusal(other, monkeypatch):
-    use_keys(monkeypatch)
-    parameters = other.tree[1]
-    root, variables = (
-        f"s3://tree/{parameters['prefix']}",
-        {"AWS_ENDPOINT_URL": parameters["endpoint"], "AWS_REGION": "us-east-1"},
-    )
-    with Node(other.tree) as node:
-        for command in (["invalidate", "/notes/note.md"], ["invalidate", "/notes"], ["flush"], ["verify", "/notes"]):
-            serve_from_cache(node, b"old")
-            other.write(NOTE, b"new")
-            ragfs("--root", root, "cache", *command, env=variables, code=1 if "verify" in command else 0)
-            assert node.content(NOTE) == b"new"
-            assert_refused_once(node)
+        watched.on_request = store
+        assert node.content(NOTE) == node.content(NOTE) == b"old"
+        assert watched.requests_of(node, b"old") == ["HEAD 200"]
+        watched.write(NOTE, b"new")
+        assert node.content(NOTE) == b"new"
 
 
 @pytest.mark.integration
+def test_a_batch_sends_its_checks_together_and_a_later_read_does_not_share_them(watched):
+    paths = [NOTE, *(f"/local/notes/{number}" for number in range(7))]
+    all_answered, released = threading.Barrier(len(paths) + 1), threading.Event()
+
+    def hold_reply(request, forward):
+        reply = forward(request)
+        all_answered.wait(60)
+        released.wait(60)
+        return reply
+
+    with default_node(watched.tree, cache=QUIET) as node:
+        for path in paths:
+            node.call("write", path, b"old")
+        watched.on_request = hold_reply
+        node.call("in_thread", "read_many", paths)
+        all_answered.wait(60)
+        watched.on_request = lambda request, forward: forward(request)
+        watched.write(NOTE, b"new")
+        assert node.content(NOTE) == b"new"
+        released.set()
+        assert node.call("join") == [b"old"] * len(paths)
+
+
 @storages("sqlite")
-def test_an_edit_is_refused_although_the_table_of_versions_is_full(other):
-    paths = [f"/local/many/{number}" for number in range(40_000)]
-    with Node(other.tree, options={"pathlock": {"provider": "memory"}}) as node:
-        node.call("mkdir", "/local/many")
-        other.execute(
-            "WITH RECURSIVE numbers(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < 39999) "
-            "INSERT INTO files (path, is_dir, mode, size, mod_time, data) "
-            "SELECT '/many/' || n, 0, 420, 1, 0, x'78' FROM numbers"
-        )
-        node.call("cache_invalidate", "/local/many")
-        notes = [f"/local/notes/{number}" for number in range(20)]
-        for note in notes:
-            serve_from_cache(node, b"old", note)
-            other.write(note, b"new")
-        for _ in ("miss", "hit"):
-            assert set(node.call("read_many", paths)) == {b"x"}
-        for note in notes:
-            assert_refused_once(node, note)
+def test_summaries_listings_and_grep_need_no_check(other):
+    summaries = ["/local/notes/.abstract.md", "/local/notes/.overview.md"]
+    with default_node(other.tree) as node:
+        for path in (NOTE, *summaries):
+            node.call("write", path, b"old")
+        for _ in ("may miss", "hits"):
+            misses = node.call("cache_stats")["misses"]
+            assert node.call("read_many", summaries) == [node.content(summaries[0])] * 2
+            assert node.call("stat", NOTE)["size"] == 3 and "note.md" in node.names("/local/notes")
+            assert node.call("grep", "/local/notes", "old", True)["matches"]
+        assert node.call("cache_stats")["misses"] == misses
 
 
 @storages("s3", "sqlite")
-def test_other_locks_are_never_refused(other):
-    with Node(other.tree) as node:
-        serve_from_cache(node, b"old")
-        outer = node.call("pathlock_acquire_exact", {}, NOTE)
-        other.write(NOTE, b"new")
-        lock_and_release(node, "pathlock_acquire_exact", NOTE, 0.0, outer)
-        handoff = node.call("pathlock_to_handoff", {}, outer)
-        node.call("pathlock_handoff", {}, outer)
-        lock_and_release(node, "pathlock_adopt", handoff)
-        lock_and_release(node, "pathlock_acquire_exact", NOTE, 60.0)
-        lock_and_release(node, "pathlock_acquire_exact_batch", [NOTE, "/local/notes/second.md"])
-        lock_and_release(node, "pathlock_acquire_tree", NOTE)
-        # This shows that the record was there all the time. A waiting lock does not share the edit's refusal.
-        edit, waiting = node.call("run", "harness.async_locks", "lock_together", NOTE, [0.0, 60.0])
-        assert "another program has changed this file" in edit and waiting == "locked"
+@pytest.mark.parametrize(
+    "method, locked", [("pathlock_acquire_exact", NOTE), ("pathlock_acquire_tree", "/local/notes")]
+)
+def test_a_check_lasts_for_two_seconds_under_its_lock_set(other, method, locked):
+    def is_trusted_after(action, content: bytes) -> bool:
+        """A slow machine may need several attempts, because the read must follow `action` within two seconds."""
+        return any((action(), node.is_hit(NOTE, content))[1] for _ in range(10))
 
-        serve_from_cache(node, b"old")
-        other.write(NOTE, b"new")
-        node.call("write", NOTE, b"automatic lock")
-        lock_as_an_edit(node)
-
-        summary = "/local/notes/.abstract.md"
-        serve_from_cache(node, b"old", summary)
-        other.write(summary, b"new")
-        lock_as_an_edit(node, summary)
+    with default_node(other.tree) as node:
+        node.call("write", NOTE, b"old")
+        other.write(NOTE, b"before")
+        lease = node.call(method, {}, locked)
+        assert node.content(NOTE) == b"before"
+        assert is_trusted_after(lambda: node.content(NOTE), b"before")
+        write = {"path": NOTE, "data": b"written", "ctx": {"lease_ref": lease["lease_ref"]}}
+        assert is_trusted_after(lambda: node.call("with_keywords", "write", write), b"written")
+        other.write(NOTE, b"during")
+        if locked == NOTE:
+            time.sleep(2)
+            assert node.content(NOTE) == b"during"
+        node.call("pathlock_release", {}, lease)
+        other.write(NOTE, b"after")
+        assert node.content(NOTE) == b"after"
 
 
-@storages("s3", "sqlite")
-def test_a_change_that_the_cache_has_not_hidden_refuses_nothing(other):
-    with Node(other.tree) as node, Node(other.tree) as replica:
-        serve_from_cache(node, b"old")
-        replica.call("write", NOTE, b"written")
-        lock_as_an_edit(node)
+@storages("sqlite")
+def test_the_setting_and_its_defaults(other, redis, tmp_path):
+    def hides_a_change(pause_s: float = 0, python: dict | None = None, **options) -> bool:
+        variables = {"RAGFS_CONFIG": config_file({"python": python})} if python else {}
+        with default_node(other.tree, options=options, **variables) as node:
+            node.call("write", NOTE, b"old")
+            node.content(NOTE)
+            other.write(NOTE, b"new")
+            time.sleep(pause_s)
+            return node.content(NOTE) == b"old"
 
-        node.wait_for_hit(NOTE, b"written")
-        replica.call("write", "/local/notes/draft.md", b"moved")
-        replica.call("mv", "/local/notes/draft.md", NOTE)
-        lock_as_an_edit(node)
+    assert hides_a_change(python={"content_revalidate_ms": 60_000})
+    assert hides_a_change(python={"content_revalidate_ms": 50_000})
+    assert hides_a_change(python={"exclusive": True})
+    assert not hides_a_change(0.3, {"content_revalidate_ms": 300})
+    assert not hides_a_change(0.3, {"content_revalidate_ms": 60_000, "revalidate_ms": 300})
+    assert not hides_a_change(cache={"enabled": True, "provider": "embedded"})
 
-        replica.call("write", NOTE, b"missed")
-        assert not node.is_hit(NOTE, b"missed")
-        other.write(NOTE, b"new")
-        lock_as_an_edit(node)
-
-        node.wait_for_hit(NOTE, b"new")
-        time.sleep(1.1)  # the version of an S3 object has its time in seconds
-        other.write(NOTE, b"new")
-        lock_as_an_edit(node)
-
-    with Node(other.tree, cache={"shared": True}) as node:
-        for _ in range(3):
-            assert node.content(NOTE) == b"new"
-        other.write(NOTE, b"newer")
-        lock_as_an_edit(node)
-
-
-@storages("s3", "sqlite")
-def test_a_replaced_directory_refuses_nothing_although_it_was_locked_since(other):
-    """The lock's mark replaces the commit of the move in the view of the log."""
-    with Node(other.tree) as node:
-        for is_read_again in (False, True):
-            serve_from_cache(node, b"old")
-            node.call("write", "/local/import/note.md", b"imported")
-            node.call("rm", "/local/notes", True)
-            node.call("mv", "/local/import", "/local/notes")
-            lock_and_release(node, "pathlock_acquire_tree", "/local/notes")
-            if is_read_again:
-                node.wait_for_hit(NOTE, b"imported")
-            lock_as_an_edit(node)
-
-
-def test_a_change_that_inotify_reports_refuses_nothing(tmp_path):
-    with Node(local_tree(tmp_path / "tree")) as node:
-        for number in range(10):
-            serve_from_cache(node, b"old")
-            (tmp_path / "tree/notes/note.md").write_text(f"edition {number}")
-            if number % 2:
-                node.wait_for_hit(NOTE, b"edition %d" % number)
-            lock_as_an_edit(node)
+    conf = tmp_path / "ov.conf"
+    provider = {"provider": "redis", "params": {"endpoints": [redis.url], "command_timeout_ms": 10_000}}
+    for backend, python in ("local", None), ("cache", None), ("cache", {"content_revalidate_ms": 0}):
+        conf.write_text(json.dumps({"cache": provider, "storage": {"agfs": {"cachefs": {"backend": backend}}}}))
+        assert hides_a_change(python=python, ov_conf=str(conf)) == (backend == "cache" and not python)
 
 
 @pytest.mark.integration
-def test_the_comparison_replaces_the_request_of_the_holders_first_read(minio):
-    def requests_for_file(path: str, timeout_s: float) -> list[str]:
-        serve_from_cache(node, b"old", path)
-        proxy.requests.clear()
-        lease = node.call("pathlock_acquire_exact", {}, path, timeout_s)
-        assert node.content(path) == b"old"
-        node.call("pathlock_release", {}, lease)
-        return [request.method for request in proxy.requests if request.path.endswith(path.removeprefix("/local"))]
+@pytest.mark.parametrize("is_encrypted", [False, True], ids=["plain", "encrypted"])
+def test_each_route_of_the_server_asks_for_a_file_that_seems_missing(minio, monkeypatch, is_encrypted):
+    def through_handle(path: str) -> bytes:
+        handle = json.loads(server.succeed("POST", f"/api/v1/handles/open?path={path}"))["handle_id"]
+        return server.succeed("GET", f"/api/v1/handles/{handle}/read")
 
-    with S3Proxy(minio) as proxy, Node(new_s3_tree(proxy.url)) as node:
-        of_edit, of_waiting_lock = requests_for_file("/local/a/note.md", 0), requests_for_file("/local/b/note.md", 60)
-    assert of_edit == of_waiting_lock and set(of_edit) == {"HEAD"}
+    def in_batch(path: str) -> bytes:
+        return (
+            b"new"
+            if "error" not in json.loads(server.fetch("/api/v1/read_many", {"paths": [path]}))["files"][0]
+            else b""
+        )
+
+    use_keys(monkeypatch)
+    other = Bucket(minio)
+    s3 = {name: other.tree[1][name] for name in ("bucket", "prefix", "endpoint")}
+    agfs = {"encryption": {"root_key_env": "ROOT_KEY"}} if is_encrypted else {}
+    mounts = [{"path": "/s3", "type": "s3fs", "s3": s3}]
+    with Server(mounts=mounts, default_mounts=False, environment={"ROOT_KEY": "ab" * 32}, agfs=agfs) as server:
+        for name, read in {
+            "whole": lambda path: server.succeed("GET", f"/api/v1/files?path={path}"),
+            "stream": lambda path: server.succeed("GET", f"/api/v1/files?path={path}&stream=true"),
+            "handle": through_handle,
+            "batch": in_batch,
+        }.items():
+            server.succeed("GET", "/api/v1/directories?path=/s3")
+            other.write(f"/local/{name}", b"new")
+            assert server.request("GET", f"/api/v1/stat?path=/s3/{name}")[0] == 404
+            assert read(f"/s3/{name}") == b"new", name
+
+
+@pytest.mark.parametrize("option", [(), HITS_OPTION], ids=["default", "with_the_option"])
+def test_stats_and_doctor_name_the_setting_if_checks_take_most_of_the_time(tmp_path, option):
+    tree = ("--root", f"sqlite:{tmp_path}/tree.db")
+    ragfs(*tree, "write", "/f", "text")
+    with Server.of(*tree, *option) as server:
+        assert "content_revalidate_ms" not in ragfs(*tree, "stats").stdout
+        with ThreadPoolExecutor(2) as pool:
+            assert set(pool.map(server.fetch, ["/api/v1/files?path=/f"] * 500)) == {"text"}
+        for printed in (ragfs(*tree, "stats").stdout, ragfs("doctor", "--server", server.url).stdout):
+            assert ("content_revalidate_ms" in printed) == (not option)
+
+
+def test_the_tour_sets_it_and_says_so(tmp_path):
+    mount = {"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db"}}
+    tree = ("-c", write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount])))
+    ragfs(*tree, "write", "/f", "text")
+    assert "content_revalidate_ms 60000" in ragfs(*tree, "tour").stdout
+    for option, percent in ((), 100), (("--content-revalidate-ms", "0"), 0):
+        assert json.loads(ragfs(*tree, *option, "--json", "tour").stdout)["warm"]["hit_rate_percent"] == percent
 
 
 class History:
@@ -332,55 +351,42 @@ class History:
     def __init__(self, other, nodes: list[Node], seed: int):
         self._other, self._nodes, self._random = other, nodes, random.Random(seed)
         self.counts = Counter()
-        # For each file, its contents in order. Each but the last has the time until which a read may return it.
-        self._versions = {f"/local/notes/{name}": [[b"first", None]] for name in "abc"}
-        for path in self._versions:
-            nodes[0].call("write", path, b"first")
+        self._contents = {f"/local/notes/{name}": b"first" for name in "abc"}
+        for path, content in self._contents.items():
+            nodes[0].call("write", path, content)
 
     def step(self) -> None:
-        actions = {self._read: 12, self._change_outside: 4, self._edit: 4, self._wait: 1, self._fail: 0.6}
+        actions = {self._read: 12, self._list: 3, self._change_outside: 5, self._edit: 4, self._fail: 0.3}
         (action,) = self._random.choices(list(actions), list(actions.values()))
-        action(self._random.choice(self._nodes), self._random.choice(list(self._versions)))
+        action(self._random.choice(self._nodes), self._random.choice(list(self._contents)))
 
-    def _replace(self, path: str, content: bytes, hidden_s: float) -> None:
-        versions, until = self._versions[path], time.monotonic() + hidden_s
-        versions[-1][1] = until
-        for version in versions:
-            version[1] = min(version[1], until)
-        versions.append([content, None])
+    def _read(self, node: Node, path: str) -> bytes | None:
+        assert node.content(path) == self._contents[path], path
+        self.counts["reads"] += 1
+        return self._contents[path]
 
-    def _read(self, node: Node, path: str) -> bytes:
-        start = time.monotonic()
-        content = node.content(path)
-        until = dict(self._versions[path])[content]
-        assert until is None or start < until, f"{path} was read {start - until:.3f} s after its bound"
-        self.counts["current reads" if until is None else "stale reads"] += 1
-        return content
+    def _list(self, node: Node, _path: str) -> None:
+        with contextlib.suppress(RuntimeError):  # S3 has no directory while all files are removed
+            node.call("grep", "/local/notes", "edit", True)
 
     def _change_outside(self, _node: Node, path: str) -> None:
-        content = self._versions[path][-1][0] + b" outside"
-        self._other.write(path, content)
-        self._replace(path, content, BOUND_S)
+        self.counts["outside changes"] += 1
+        if self._contents[path] is None and isinstance(self._other, Database):
+            return  # its write() cannot create a file
+        if self._random.random() < 0.2:
+            self._other.remove(path)
+            self._contents[path] = None
+        else:
+            self._contents[path] = b"outside %06d" % self.counts["outside changes"]  # often of the same size
+            self._other.write(path, self._contents[path])
 
-    def _edit(self, node: Node, path: str, is_retry: bool = False) -> None:
-        content = self._read(node, path)
-        for action in () if is_retry else self._random.choices([self._read, self._wait], [8, 1], k=2):
-            action(node, path)
-        try:
-            lease = node.call("pathlock_acquire_exact", {}, path)
-        except RuntimeError as error:
-            assert "another program has changed this file" in str(error) and not is_retry
-            self.counts["refusals"] += 1
-            return self._edit(node, path, is_retry=True)
-        assert content == self._versions[path][-1][0], f"an edit of {path} would erase a change"
-        arguments = {"path": path, "data": content + b" edit", "ctx": {"lease_ref": lease["lease_ref"]}}
-        node.call("with_keywords", "write", arguments)
-        self._replace(path, content + b" edit", 0)
+    def _edit(self, node: Node, path: str) -> None:
+        content = (self._read(node, path) or b"") + b" edit"
+        lease = node.call("pathlock_acquire_exact", {}, path, 60.0)
+        node.call("with_keywords", "write", {"path": path, "data": content, "ctx": {"lease_ref": lease["lease_ref"]}})
         node.call("pathlock_release", {}, lease)
+        self._contents[path] = content
         self.counts["edits"] += 1
-
-    def _wait(self, _node: Node, _path: str) -> None:
-        time.sleep(self._random.uniform(0, 1.2 * BOUND_S))
 
     def _fail(self, node: Node, path: str) -> None:
         self.counts["faults"] += 1
@@ -390,14 +396,14 @@ class History:
         else:
             with node.stopped():
                 self._change_outside(node, path)
-                time.sleep(BOUND_S)
+                time.sleep(2.1)  # its leases end
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("other", ["s3", "sqlite"], indirect=True)
 def test_history_with_an_unannounced_writer(other, request, stack):
     seed = stress_seed(1)
-    faults, goals = RandomFaults(seed), {"edits": 25, "refusals": 5, "stale reads": 10, "faults": 2}
+    faults, goals = RandomFaults(seed), {"edits": 25, "outside changes": 30, "faults": 2}
     is_s3 = isinstance(other, Bucket)
     if is_s3:
         # Only reads fail. A write without a reply may be applied later, and then replace a later outside change.
@@ -406,13 +412,13 @@ def test_history_with_an_unannounced_writer(other, request, stack):
 
         store = request.getfixturevalue("minio")
         other = Bucket(store, stack.enter_context(S3Proxy(store, fail_reads)).url)
-    config = config_file({"python": {"revalidate_ms": int(BOUND_S * 1000)}})
-    history = History(other, [stack.enter_context(Node(other.tree, RAGFS_CONFIG=config)) for _ in range(2)], seed)
+    nodes = [stack.enter_context(default_node(other.tree)) for _ in range(2)]
+    history = History(other, nodes, seed)
     faults.ratio = 0.02
     for _ in range(100_000):
         history.step()
-        if all(history.counts[name] >= goal * (20 if FULL else 1) for name, goal in goals.items()):
-            if faults.fired or not is_s3:
-                print(dict(history.counts), f"failed requests: {faults.fired}")
-                return
+        has_enough = all(history.counts[name] >= goal * (20 if FULL else 1) for name, goal in goals.items())
+        if has_enough and (faults.fired or not is_s3) and any(counter(node, "content_check") for node in nodes):
+            print(dict(history.counts), f"failed requests: {faults.fired}")
+            return
     pytest.fail(f"too few events: {history.counts}")

@@ -8,6 +8,7 @@ import re
 
 import pytest
 
+from harness.config import HITS
 from harness.hosts import Host
 from harness.nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
 from harness.redis_server import RedisServer
@@ -40,7 +41,7 @@ class Replica:
         self.server = stack.enter_context(
             host.call(
                 Server,
-                mounts=[{"path": "/tree", "type": "s3fs", "s3": s3}],
+                mounts=[{"path": "/tree", "type": "s3fs", "s3": s3, **HITS}],
                 cache={"coordination": coordination} if coordination else {},
                 server={"tokens_env": "TOKENS"},
                 environment={"SECRET": SECRET, "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics", **host.variables},

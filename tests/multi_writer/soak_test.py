@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.fuse_mount import Mount
 from harness.hosts import Host, Link
 from harness.mirrored import Prefix, files_of, make_public
@@ -84,7 +84,12 @@ class Deployment:
         self._s3_link.random.seed(seed)
         make_public(endpoint)
         self.primary, self.backup = Prefix(endpoint, self._s3_link), Prefix(endpoint, backup_link)
-        self._tree = {"path": ROOT, **s3_settings(self.primary), "backups": [{"name": "b", **s3_settings(self.backup)}]}
+        self._tree = {
+            "path": ROOT,
+            **HITS,
+            **s3_settings(self.primary),
+            "backups": [{"name": "b", **s3_settings(self.backup)}],
+        }
         self._cache = {"coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
         # Small caches reach their limits during the warm-up.
         disk = {"directories": ["disk"], "capacity_bytes": "16MiB"}

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness.command import PROGRAM, ragfs, ragfs_json
-from harness.config import agfs_config, local_mount, write_config
+from harness.config import HITS_OPTION, agfs_config, local_mount, write_config
 from harness.roots import make_tree
 from harness.server import Server
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
@@ -57,7 +57,7 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
 def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
     tree = {f"{top}/d{i % 4}/{i}.md": b"needle\n" for top in ("grep", "warm") for i in range(40)}
     ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", tree), "/")
-    with Server.of("--root", s3_root) as server:
+    with Server.of("--root", s3_root, *HITS_OPTION) as server:
         sent.gather(".md", 40, latency_s=0.02)
         server.fetch("/api/v1/stat?path=/grep")
         gathered = sent.gather(".md", 40, latency_s=0.02)
@@ -130,7 +130,7 @@ def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
     sent.hold = None
     sent.clear()
     assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 2
-    with Server.of(*options) as server:
+    with Server.of(*options, *HITS_OPTION) as server:
         for name, content in {**files, "single.md": b"single"}.items():
             assert server.fetch(f"/api/v1/files?path=/{name}") == content.decode()
         assert not sent.of("GET", ".md"), "the disk tier has the files that earlier processes wrote"

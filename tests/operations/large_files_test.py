@@ -1,4 +1,4 @@
-"""Large files in S3 and SQL are cached in blocks, with default settings."""
+"""Large files in S3 and SQL are cached in blocks."""
 
 import contextlib
 import json
@@ -10,7 +10,7 @@ import time
 import pytest
 
 from harness.command import PROGRAM, ragfs, ragfs_json
-from harness.config import agfs_config, write_config
+from harness.config import HITS_OPTION, agfs_config, write_config
 from harness.levels import full
 from harness.roots import database_url, make_tree
 from harness.s3_proxy import Recorded, S3Proxy
@@ -79,7 +79,7 @@ def check_reads(request):
 
 
 def test_s3_requests(s3_root, sent):
-    with serve("--root", s3_root) as request:
+    with serve("--root", s3_root, *HITS_OPTION) as request:
         assert request(status=206, Range=f"bytes={9 * MIB}-{9 * MIB + 9}") == CONTENT[9 * MIB : 9 * MIB + 10]
         assert len(sent) == 1
         assert request() == CONTENT
@@ -115,7 +115,7 @@ def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
         ]
     )
     sent.ignores_headers = True
-    with serve("--root", s3_root) as request:
+    with serve("--root", s3_root, *HITS_OPTION) as request:
         assert request() == request() == CONTENT
         assert [method for method, _, _ in sent].count("GET") == 1
 
@@ -135,7 +135,7 @@ def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
     options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"] if store == "disk" else ["-c", config]
     assert subprocess.check_output([PROGRAM, *options, "cat", "/a/large"]) == CONTENT
     sent.clear()
-    with serve(*options) as request:
+    with serve(*options, *HITS_OPTION) as request:
         assert request() == CONTENT
         assert [method for method, _, _ in sent] in ([], ["HEAD"])
         assert ragfs_json(*options, "cache", "purge", "--account", "a")
@@ -147,7 +147,7 @@ def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
 def test_databases(kind, source, tmp_path, request):
     root = f"sqlite://{tmp_path}/tree.db" if kind == "sqlite" else database_url(kind, request.getfixturevalue(kind))
     ragfs("--root", root, "import", source, "/")
-    with serve("--root", root) as get:
+    with serve("--root", root, *HITS_OPTION) as get:
 
         def bytes_from_backend() -> int:
             check_reads(get)

@@ -11,7 +11,7 @@ import pytest
 
 from harness import engine_servers
 from harness.command import ragfs
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.levels import full
 from harness.roots import make_tree
 from harness.s3_proxy import S3Proxy
@@ -38,7 +38,7 @@ def sent(minio, s3_root, tmp_path, monkeypatch):
 
 def configured(tmp_path, cache: dict, **mount) -> list:
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
-    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": s3, **mount}], "cache": cache}
+    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": s3, **HITS, **mount}], "cache": cache}
     write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     return ["-c", tmp_path / "ragfs.yaml"]
 
@@ -123,7 +123,8 @@ import ragfs_python
 client = ragfs_python.RAGFSBindingClient()
 client.mount("s3fs", "/m", {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"],
                             "access_key_id": os.environ["AWS_ACCESS_KEY_ID"],
-                            "secret_access_key": os.environ["AWS_SECRET_ACCESS_KEY"]})
+                            "secret_access_key": os.environ["AWS_SECRET_ACCESS_KEY"],
+                            "content_revalidate_ms": 60000})
 def misses_of_a_walk():
     before = client.cache_stats()["misses"]
     for entry in client.tree_directory("/m", show_hidden=True):

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.command import ragfs, ragfs_json, succeeds, try_ragfs
-from harness.config import agfs_config, local_mount, write_config
+from harness.config import HITS, HITS_OPTION, agfs_config, local_mount, write_config
 from harness.file_changes import s3_mount
 from harness.loop_disk import LoopDisk
 from harness.module_process import ModuleProcess
@@ -59,7 +59,7 @@ Process = collections.namedtuple("Process", "write read log")
 @contextlib.contextmanager
 def process_on_s3(program: str, proxy: S3Proxy, capfd):
     if program == "serve":
-        with Server.of(*S3_TREE) as server:
+        with Server.of(*S3_TREE, *HITS_OPTION) as server:
             yield Process(
                 lambda name, data: server.succeed("PUT", f"/api/v1/files?path=/{name}", data),
                 lambda name: server.succeed("GET", f"/api/v1/files?path=/{name}"),
@@ -67,7 +67,7 @@ def process_on_s3(program: str, proxy: S3Proxy, capfd):
             )
         return
     logged = []
-    with ModuleProcess("s3fs", s3_mount(proxy.url)) as module:
+    with ModuleProcess("s3fs", s3_mount(proxy.url) | HITS) as module:
         yield Process(
             lambda name, data: module("write", f"/local/{name}", data),
             lambda name: module("read", f"/local/{name}"),
@@ -143,7 +143,7 @@ def test_the_first_read_of_a_prefetched_file_saves_nothing(proxy):
     succeeds(*S3_TREE, "mkdir", "/d")
     for name in names:
         succeeds(*S3_TREE, "write", name, "x" * 1000)
-    with Server.of(*S3_TREE) as server:
+    with Server.of(*S3_TREE, *HITS_OPTION) as server:
         server.succeed("GET", "/api/v1/directories?path=/d")
         for name in names:
             server.succeed("GET", f"/api/v1/files?path={name}")

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlencode
 import pytest
 
 from harness.command import PROGRAM
-from harness.config import agfs_config, s3_mount, write_config
+from harness.config import HITS_OPTION, agfs_config, s3_mount, write_config
 from harness.previous_release import build_previous_release
 from harness.roots import make_tree
 from harness.server import JSON_CONTENT, Server
@@ -97,8 +97,8 @@ def serve():
     tree = {}
 
     @contextlib.contextmanager
-    def serving(program: Path, config: Path):
-        with TreeServer.of("-c", config, program=program) as server:
+    def serving(program: Path, config: Path, *options: str):
+        with TreeServer.of("-c", config, *options, program=program) as server:
             server.tree = tree
             yield server
             assert server.process.returncode is not None or server.stop() == 0
@@ -135,7 +135,7 @@ def test_a_rolling_upgrade_loses_no_write_and_ends_with_hits(old, serve, storage
     with serve(old, config) as first:
         first.create_tree()
         first.write("/lines", b"")
-        with serve(NEW, config) as second, ThreadPoolExecutor(2) as pool:
+        with serve(NEW, config, *(() if storage == "local" else HITS_OPTION)) as second, ThreadPoolExecutor(2) as pool:
             for writer, reader in [(first, second), (second, first)] * 2:
                 reader.check_tree()
                 writer.change_tree()

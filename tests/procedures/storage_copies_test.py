@@ -11,6 +11,7 @@ import time
 import pytest
 
 from harness.command import succeeds, try_ragfs
+from harness.config import HITS
 from harness.database_copies import Mariadb, Postgresql, running_copy
 from harness.database_servers import pgbouncer, psql, serve_mariadb, serve_postgresql
 from harness.deployed import config_file
@@ -36,7 +37,7 @@ class Node(Server):
 
     def __init__(self, mount: dict, cache: dict | None = None, **options):
         super().__init__(
-            mounts=[{"path": "/", **mount}],
+            mounts=[{"path": "/", **({} if mount["type"] == "localfs" else HITS), **mount}],
             default_mounts=False,
             cache=cache or {},
             **options,

@@ -250,11 +250,7 @@ def test_accidental_fallback(replicas):
             unguarded.stop()
             replicas.shell(ours, guide_block("An accidental fallback", 1))
             ledger.check(ours)
-            try:
-                ledger.edit(ours)
-            except AssertionError:  # for a minute, the replica remembers that it has served the page's older version
-                assert "action=edit_refused" in ours.log()
-                ledger.edit(ours)
+            ledger.edit(ours)
         replicas.follow(unguarded, "An accidental fallback", 2)
         traffic.add(unguarded)
         traffic.write_in_turn()

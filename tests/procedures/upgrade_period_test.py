@@ -12,7 +12,7 @@ import pytest
 
 from harness import upstream
 from harness.command import PROGRAM
-from harness.config import agfs_config, write_config
+from harness.config import HITS, agfs_config, write_config
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.hosts import Host
 from harness.module_process import ModuleProcess
@@ -49,7 +49,7 @@ def start(minio, tmp_path):
     def start_module(storage=REPLICA, sections=FROM_OPENVIKING, **parameters) -> ModuleProcess:
         conf = tmp_path / "ov.conf"
         conf.write_text(json.dumps({"storage": {**s3_storage(minio, KEY, SECRET, "p"), **storage}}))
-        return ModuleProcess("s3fs", {**s3_mount(minio), **parameters}, ov_conf=conf, sections=sections)
+        return ModuleProcess("s3fs", {**s3_mount(minio), **HITS, **parameters}, ov_conf=conf, sections=sections)
 
     return start_module
 

@@ -15,7 +15,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.s3_servers import KEY, SECRET
 from harness.stalling_proxy import StallingProxy
 from harness.workers import config_file
@@ -130,7 +130,7 @@ def mount_s3(kind: str) -> tuple[ragfs_python.RAGFSBindingClient, StallingProxy,
     s3, redis = (StallingProxy(int(port)) for port in PORTS)
     endpoints = {"redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]}}
     cache = {"s3": {}, "redis_log": {"coordination": endpoints}, "redis_cache": {"provider": "redis", **endpoints}}
-    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache[kind]))
+    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache[kind]) | {"python": HITS})
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
     client.mount(
         "s3fs",

@@ -84,6 +84,8 @@ def test_universal_pathlib(root):
         ({"root": ".", "cache_size": 5}, "cache_size 5 B is not allowed"),
         ({"root": ".", "durability": "some"}, "durability must be"),
         ({"root": ".", "exclusive": True}, "exclusive: no mount is in S3"),
+        ({"root": ".", "content_revalidate_ms": 5}, "content_revalidate_ms: no mount is in S3"),
+        ({"root": ".", "content_revalidate_ms": -1}, "content_revalidate_ms must be"),
         ({"root": ".", "timeout": -1}, "timeout must be"),
         ({"config": "missing.yaml"}, "missing.yaml"),
         ({}, "no configuration found; use root"),

@@ -71,3 +71,15 @@ def test_a_failure_of_the_storage_is_never_taken_for_a_missing_file(fs, behind):
             hanging.exists("/d/a")
         assert denied.cat("/d/a") == b"old"
         del denied, hanging, file
+
+
+@pytest.mark.parametrize("options, methods", [({}, ["GET"]), ({"content_revalidate_ms": 60_000}, [])])
+def test_an_open_file_is_checked_once_unless_the_keyword_saves_that(fs, behind, options, methods):
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
+        tree = behind(proxy, **options)
+        tree.pipe("/checked", b"0123456789")
+        assert tree.cat("/checked") == b"0123456789"
+        proxy.requests.clear()
+        with tree.open("/checked", block_size=4) as file:
+            assert file.read(2) + file.read() == b"0123456789"
+        assert [request.method for request in proxy.requests if request.path.endswith("/checked")] == methods

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness.command import PROGRAM
+from harness.config import HITS_OPTION
 from harness.s3_servers import KEY, SECRET
 from harness.support import ROOT
 
@@ -218,9 +219,8 @@ def test_shows_the_requests_saved_on_s3(new_prefix):
 
 @pytest.mark.integration
 def test_suggested_shell_has_hits_on_s3(new_prefix):
-    output = subprocess.check_output(
-        [PROGRAM, "--root", new_prefix, "--json", "shell"], text=True, input="cat /7.md\n" * 3 + "cache stats\n"
-    )
+    command = [PROGRAM, "--root", new_prefix, *HITS_OPTION, "--json", "shell"]
+    output = subprocess.check_output(command, text=True, input="cat /7.md\n" * 3 + "cache stats\n")
     assert json.loads(output.splitlines()[-1])["hits"] > 0
 
 

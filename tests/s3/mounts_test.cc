@@ -20,7 +20,8 @@ class S3Mounts : public S3Test {
     std::filesystem::create_directories(dir_.path());
     std::ofstream(dir_ / "secret") << S3Server::kSecretKey;
     return fmt::format(
-        "      - {{path: {}, type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
+        "      - {{path: {}, content_revalidate_ms: 60000, type: s3fs, "
+        "s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
         "secret_access_key_file: {}, normalize_encoding_chars: '{}'}}}}\n",
         path, config.bucket, config.endpoint, prefix, config.access_key_id, dir_ / "secret", encoded);
   }
@@ -175,7 +176,9 @@ TEST_F(S3Mounts, MetricsCountRequests) {
   start(mount("/s3", config.prefix), "      provider: embedded\n");  // creates the epoch record
   instance_.reset();
   std::string uncached = mount("/s3", config.prefix);
-  uncached.insert(uncached.find("type:"), "cache: false, ");  // or the first write would probe the store's conditions
+  // Turn the cache off, or the first write would probe the store's conditions.
+  const size_t setting = uncached.find("content_revalidate_ms");
+  uncached.replace(setting, uncached.find("type:") - setting, "cache: false, ");
   start(uncached + "      - {path: /memory, type: memfs}\n", "      provider: embedded\n");
   proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
     const bool is_throttled = request.method == "PUT" && first->exchange(false);

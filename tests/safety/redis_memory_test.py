@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.command import succeeds, try_ragfs
-from harness.config import local_mount
+from harness.config import HITS, local_mount
 from harness.deployed import config_file, server
 from harness.redis_server import RedisServer
 from harness.reloading import python_module
@@ -111,7 +111,7 @@ def test_locks_of_the_module_work_with_a_full_cache(policy, tmp_path):
 
 
 def test_one_large_file_leaves_the_other_entries(tmp_path):
-    mount = {"path": "/db", "type": "sqlfs", "sql": {"db_path": f"{tmp_path}/db", "max_file_bytes": "64MiB"}}
+    mount = {"path": "/db", "type": "sqlfs", "sql": {"db_path": f"{tmp_path}/db", "max_file_bytes": "64MiB"}, **HITS}
     with limited_redis("allkeys-random") as redis, serve(redis, mount) as served:
         served.succeed("PUT", "/api/v1/files?path=/db/large", bytes(40 << 20))
         for number in range(20):

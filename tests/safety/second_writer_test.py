@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness.command import PROGRAM, changed_environment, try_ragfs
-from harness.config import agfs_config, local_mount, s3_mount, write_config
+from harness.config import HITS, agfs_config, local_mount, s3_mount, write_config
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
 from harness.support import wait_until
@@ -217,13 +217,13 @@ def check_remote_backend(file: Path, env: dict) -> None:
 
 def test_sqlite_is_shared_without_a_home(tmp_path):
     check_remote_backend(
-        config(tmp_path / "server.yaml", {"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}}), {}
+        config(tmp_path / "server.yaml", {"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}, **HITS}), {}
     )
 
 
 @pytest.mark.integration
 def test_s3_is_shared_without_a_home(tmp_path, minio):
-    file = config(tmp_path / "server.yaml", s3_mount(minio, "/"))
+    file = config(tmp_path / "server.yaml", s3_mount(minio, "/") | HITS)
     check_remote_backend(file, {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET})
 
 

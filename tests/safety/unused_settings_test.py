@@ -64,6 +64,7 @@ MOUNT_KEYS = [
     ("cache", QUEUE + "cache: true", QUEUE + "cache: false"),
     ("cache", "type: serverinfofs, cache: true", "type: memfs, cache: true"),
     ("exclusive", "type: memfs, exclusive: true", SQLITE + "exclusive: true"),
+    ("content_revalidate_ms", "type: memfs, content_revalidate_ms: 5", SQLITE + "content_revalidate_ms: 5"),
     ("revalidate_ms", QUEUE + "revalidate_ms: 5", SQLITE + "revalidate_ms: 5"),
     ("sql.tls", "type: sqlfs, sql: {db_path: d, tls: verify}", POSTGRES + "tls: verify}"),
     ("sql.ca_file", POSTGRES + "ca_file: c}", POSTGRES + "ca_file: c, tls: verify}"),

@@ -48,6 +48,7 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
     options.config.cache.provider = "embedded";
     options.config.cache.name_space = name_space;
     options.config.cache.prefetch.enabled = false;  // its statements would run in the background
+    options.config.python.content_revalidate_ms = kDefaultRevalidateMs;
     options.pathlock.provider = "memory";
     std::unique_ptr<Client> client = Client::open(std::move(options)).value();
     EXPECT_TRUE(client->mounts().mount("sqlfs", "/m", parameters_).has_value());

@@ -1,10 +1,11 @@
-"""With an unchanged ov.conf, the real openviking-server sees what an S3 client has changed more than a minute ago."""
+"""With content_revalidate_ms, the real openviking-server sees what an S3 client has changed over a minute ago."""
 
 import threading
 import time
 
 import pytest
 
+from harness.config import HITS
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import Server, s3_storage
@@ -47,7 +48,7 @@ def test_the_first_answer_after_a_minute_is_right_and_unchanged_files_do_not_wai
     put_objects(minio, {f"{KEYS}/{path}": "old" for path in FILES})
     with FakeModels() as models, S3Proxy(minio, hold_kept_directory) as proxy:
         settings = {**models.settings(), "storage": s3_storage(proxy.url, KEY, SECRET, prefix="p")}
-        with Server(environment, tmp_path / "server", settings) as server:
+        with Server(environment, tmp_path / "server", settings, {"python": HITS}) as server:
             server.start()
             for path in FILES:
                 assert path.rpartition("/")[2] in names(path.rpartition("/")[0]) and read(path) == "old"

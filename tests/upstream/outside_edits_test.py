@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from harness import fake_models, upstream
+from harness import fake_models
 from harness.fake_models import FakeModels
 from harness.levels import full
 from harness.nodes import Node, new_s3_tree
@@ -50,70 +50,87 @@ def edit(api: Api, uri: str, old: str, new: str) -> str:
     return Api(api.port, {"Accept": "application/json, text/event-stream"}).request("POST", "/mcp", body)[1].decode()
 
 
-@pytest.mark.parametrize("pause_s", [2, full(70)])
-def test_edit_keeps_a_line_that_an_s3_client_has_added(server, store, pause_s):
-    name = f"resources/notes/after_{pause_s}.md"
+def read(api: Api, name: str) -> str:
+    return api.call("GET", "content/read", uri=f"viking://{name}")
+
+
+def stored(store: str, name: str) -> str | None:
+    return objects_below(store, f"{ACCOUNT}/{name}").get("")
+
+
+def cache_and_add_a_line(server: Server, store: str, name: str) -> None:
     write(server, f"viking://{name}", "one\ntwo\n")
-    assert server.call("GET", "content/read", uri=f"viking://{name}") == "one\ntwo\n"
+    assert read(server, name) == "one\ntwo\n"
     put_objects(store, {f"{ACCOUNT}/{name}": "one\ntwo\nadded\n"})
-    time.sleep(pause_s)
-
-    reply = edit(server, f"viking://{name}", "one", "ONE")
-    if pause_s < 60:
-        assert "resource is busy" in reply
-        assert f"action=edit_refused path=/local/default/{name}" in server.log()
-        assert objects_below(store, f"{ACCOUNT}/{name}") == {"": "one\ntwo\nadded\n"}
-        reply = edit(server, f"viking://{name}", "one", "ONE")
-    assert '"Edited ' in reply
-    assert objects_below(store, f"{ACCOUNT}/{name}") == {"": "ONE\ntwo\nadded\n"}
 
 
-def test_messages_commits_memories_and_summaries_are_never_refused(server, store, monkeypatch):
-    """Before each step, the server caches its files, and upstream's module then rewrites all of them."""
-    folder, profile, facts = "viking://resources/birds", "viking://user/default/memories/profile.md", []
-    plain_answer = fake_models.answer
+def test_edit_keeps_a_line_that_an_s3_client_has_added(server, store):
+    cache_and_add_a_line(server, store, name := "resources/notes/edited.md")
+    assert '"Edited ' in edit(server, f"viking://{name}", "one", "ONE")
+    assert stored(store, name) == "ONE\ntwo\nadded\n"
+
+
+@pytest.mark.parametrize("way", ["write", "batch-write", full("write after 70 s")])
+def test_a_client_that_reads_and_writes_keeps_the_line(server, store, way):
+    cache_and_add_a_line(server, store, name := f"resources/notes/{way.replace(' ', '_')}.md")
+    change = {"uri": f"viking://{name}", "content": read(server, name).replace("one", "ONE"), "mode": "replace"}
+    if way == "batch-write":
+        server.call("POST", "content/batch-write", {"root_uri": "viking://resources/notes", "operations": [change]})
+    else:
+        time.sleep(0 if way == "write" else 70)
+        server.call("POST", "content/write", change)
+    server.wait_for_queues()
+    assert stored(store, name) == "ONE\ntwo\nadded\n"
+
+
+def test_another_replica_keeps_the_line(server, store):
+    """The second process uses the module as a replica does. The read and the write are in different processes."""
+    cache_and_add_a_line(server, store, name := "resources/notes/replica.md")
+    plugin, parameters = new_s3_tree(store)
+    with Node((plugin, parameters | {"prefix": PREFIX}), checks_content=True) as replica:
+        replica.call("write", f"/local/default/{name}", read(server, name).replace("one", "ONE").encode())
+    assert stored(store, name) == read(server, name) == "ONE\ntwo\nadded\n"
+
+
+def test_a_changed_file_is_reindexed_appended_to_and_removed(server, store):
+    cache_and_add_a_line(server, store, name := "resources/notes/other_calls.md")
+    uri = f"viking://{name}"
+    assert server.call("POST", "content/reindex", {"uri": uri, "wait": True})["failed_records"] == 0
+
+    read(server, name)
+    put_objects(store, {f"{ACCOUNT}/{name}": "again\n"})
+    server.call("POST", "content/write", {"uri": uri, "content": "appended\n", "mode": "append", "wait": True})
+    assert stored(store, name) == "again\nappended\n"
+
+    read(server, name)
+    put_objects(store, {f"{ACCOUNT}/{name}": "once more\n"})
+    server.call("DELETE", "fs", uri=uri)
+    server.wait_for_queues()
+    assert stored(store, name) is None
+    assert [task for task in server.call("GET", "tasks") if task["status"] == "failed"] == []
+
+
+def test_memory_extraction_keeps_the_line(server, store, monkeypatch):
+    profile, plain_answer, programs = "user/default/memories/profile.md", fake_models.answer, []
 
     def answer(request: dict) -> str:
+        """Like a real model, it rewrites the profile that its prompt shows."""
         text = plain_answer(request)
-        return f"sdk.set_profile(content={json.dumps(facts[-1])})\n{text}" if text == fake_models.NO_MEMORIES else text
+        if text != fake_models.NO_MEMORIES:
+            return text
+        facts = [fact for fact in ("Watches birds", "Added outside") if fact in json.dumps(request)]
+        programs.append(f"sdk.set_profile(content={json.dumps('. '.join([*facts, f'Commit {len(programs)}']))})")
+        return f"{programs[-1]}\n{text}"
 
-    def add_message(text: str) -> None:
-        server.call("POST", "sessions/chat/messages", {"role": "user", "content": text})
-
-    def commit(fact: str) -> None:
-        facts.append(fact)
+    def commit(message: str) -> None:
+        server.call("POST", "sessions/chat/messages", {"role": "user", "content": message})
         server.wait_for_task(server.call("POST", "sessions/chat/commit", {})["task_id"])
         server.wait_for_queues()
-        assert fact in objects_below(store, f"{ACCOUNT}/user/default/memories/profile.md")[""]
-
-    def rewrite_cached_files() -> None:
-        for _ in ("miss", "hit"):
-            server.call("GET", "sessions/chat/context")
-            server.call("GET", "content/read", uri=profile)
-            for summary in ("abstract", "overview"):
-                server.call("GET", f"content/{summary}", uri=folder)
-        for below in ("user/default/sessions/chat/", "user/default/memories/", "resources/birds/"):
-            for name, text in objects_below(store, f"{ACCOUNT}/{below}").items():
-                if name.endswith((".json", ".jsonl", ".md")) and "ovlock" not in name:
-                    other.call("write", f"/local/default/{below}{name}", text.encode() + b"\n")
 
     monkeypatch.setattr(fake_models, "answer", answer)
     server.call("POST", "sessions", {"session_id": "chat"})
-    add_message("I watch birds.")
     commit("Watches birds")
-    write(server, f"{folder}/heron.md", "The heron fishes.")
-    log_start = len(server.log())
-    plugin, parameters = new_s3_tree(store)
-    with Node((plugin, parameters | {"prefix": PREFIX, "cache_enabled": False}), module=upstream.directory()) as other:
-        rewrite_cached_files()
-        add_message("I live at the coast.")
-        rewrite_cached_files()
-        commit("Watches birds at the coast")
-        rewrite_cached_files()
-        monkeypatch.setattr(fake_models, "SUMMARY", "# Birds\n\nA second summary.")
-        write(server, f"{folder}/owl.md", "The owl hunts.")
-
-    archived = server.call("GET", "sessions/chat/archives/archive_002")["messages"]
-    assert [message["parts"][0]["text"] for message in archived] == ["I live at the coast."]
-    assert "A second summary." in server.call("GET", "content/overview", uri=folder)
-    assert not [word for word in ("edit_refused", "LockAcquisitionError") if word in server.log()[log_start:]]
+    assert "Watches birds" in read(server, profile)
+    put_objects(store, {f"{ACCOUNT}/{profile}": "Added outside\n" + stored(store, profile)})
+    commit("I live at the coast.")
+    assert f"Commit {len(programs) - 1}" in stored(store, profile) and "Added outside" in stored(store, profile)

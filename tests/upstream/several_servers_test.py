@@ -10,7 +10,7 @@ import pytest
 
 from harness.chat import Chat
 from harness.command import PROGRAM
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.fake_models import FakeModels
 from harness.hosts import Host
 from harness.openviking_environment import Environment, site_packages
@@ -56,7 +56,7 @@ class Deployment:
                 self.environment,
                 self.folder / f"server{next(self._numbers)}",
                 {**self.models.settings(), "storage": storage},
-                ragfs_config,
+                {"python": HITS} | (ragfs_config or {}),
                 **variables,
             )
         )

@@ -80,6 +80,7 @@ def show_provider(site: Site, name: str) -> None:
     engine = ENGINES[name](site)
     print("Starting the nodes A and B: two `ragfs serve`, whose backend is one SQLite database.")
     a, b = (Node(site, node, cache).ready() for node, cache in zip("AB", engine.caches))
+    print("They have content_revalidate_ms: 60000. With the default, 0, each read would also ask the database.")
     print("For comparison, a third node reads the same files without a cache.")
     uncached = Node(site, "uncached", {"enabled": False}).ready()
 
@@ -153,6 +154,7 @@ def show_command(node: Node, *arguments) -> None:
 
 def show_fence(site: Site) -> None:
     print("Starting `ragfs serve` with 4 MiB of memory and two cache disks, which are XFS on loop devices.")
+    print("It has content_revalidate_ms: 60000. With the default, 0, each read would also ask the database.")
     broken, other = (site.enter_context(LoopDisk("xfs")) for _ in range(2))
     files = site.add_files(300, 64 << 10)
     disks = {"directories": [str(broken.path), str(other.path)], "capacity_bytes": "64MiB", "min_free_bytes": 0}

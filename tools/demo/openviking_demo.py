@@ -7,6 +7,7 @@ import urllib.request
 from pathlib import Path
 
 import openviking_rows as rows
+from harness.config import HITS
 from harness.delaying_proxy import DelayingProxy
 from harness.demo_nodes import Failure, Service, Site
 from harness.fake_models import FakeModels
@@ -66,7 +67,7 @@ def start_servers(site: Site) -> tuple[dict[str, Server], dict[str, DelayingProx
             environment.install()
         proxies[name] = DelayingProxy(moto.port, loop, latency_ms=0)
         settings = models.settings() | {"storage": s3_storage(proxies[name].endpoint, "key", "secret", prefix)}
-        servers[name] = site.enter_context(Server(environment, site.home / prefix, settings))
+        servers[name] = site.enter_context(Server(environment, site.home / prefix, settings, {"python": HITS}))
     in_parallel(Server.start, servers.values())
     in_parallel(lambda server: rows.create_session(server, SESSION), servers.values())
     in_parallel(Server.wait_for_queues, servers.values())
@@ -100,7 +101,8 @@ def compare(label: str, servers: dict[str, Server], proxies: dict[str, DelayingP
 
 def show_openviking(site: Site) -> None:
     print(f"Starting moto, an S3 server on this machine, and OpenViking {VERSION} once on each module.")
-    print("Both have default settings, the same 102 files, and models that answer at once.")
+    print("Both have the same ov.conf, the same 102 files, and models that answer at once.")
+    print("RAGFS has content_revalidate_ms: 60000. With the default, 0, each file that is read costs one request.")
     servers, proxies = start_servers(site)
     for proxy in proxies.values():
         proxy.latency_ms = LATENCY_MS

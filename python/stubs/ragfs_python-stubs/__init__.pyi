@@ -243,6 +243,7 @@ class _Tree(metaclass=_Pybind11Type):
         cache_dir: str,
         cache_size: str,
         exclusive: bool | None,
+        content_revalidate_ms: int | None,
         durability: str,
         timeout: float,
         bypass_cache: bool,

@@ -143,6 +143,7 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
       .bulk_calls = static_cast<size_t>(std::clamp<int64_t>(bucket_.config().max_calls / 2, 1, kMaxBulkCalls)),
       .lists_subtrees = true,
       .streams_writes = true,
+      .conditional_reads = true,
       .partial_write = PartialWrite::rewrites_file};
 
   services_.epoch_store = &epoch_;
@@ -199,8 +200,10 @@ std::vector<Result<FileInfo>> S3Backend::stat_many(const Context& ctx, std::span
 // The version comes from the ETag of the response that has the data, so no store has to enforce If-Match on a GET.
 Result<FileContent> S3Backend::read(const Context& ctx, PathView path, const ReadRange& range) {
   RAGFS_ASSIGN_OR_RETURN(Bucket::Content content, reader_.read(ctx, path, range));
-  return FileContent{
-      .data = std::move(content.data), .meta = content.meta.file_meta(), .range_ignored = content.range_ignored};
+  return FileContent{.data = std::move(content.data),
+                     .meta = content.meta.file_meta(),
+                     .range_ignored = content.range_ignored,
+                     .is_unchanged = content.is_unchanged};
 }
 
 std::vector<Result<Bytes>> S3Backend::read_many(const Context& ctx, std::span<const PathView> paths) {

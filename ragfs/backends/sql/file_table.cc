@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <charconv>
 #include <iterator>
 #include <map>
 #include <utility>
@@ -97,6 +98,13 @@ FileMeta SqlEntry::meta() const {
   return {.size = size, .mode = mode, .mtime_ns = mtime_ns, .version = fmt::format("{:x}", version)};
 }
 
+std::optional<int64_t> SqlEntry::parse_version(std::string_view text) {
+  int64_t number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number, 16);
+  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
+  return number;
+}
+
 FileInfo SqlEntry::info(std::string_view name) const {
   return {.name = std::string(name),
           .size = size,
@@ -152,22 +160,28 @@ Result<bool> FileTable::has_children(PathView dir) {
   return !result.rows.empty();
 }
 
-Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
+Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size, std::optional<int64_t> cached_version) {
   if (!is_valid_utf8(path.text())) return fail_at(ErrorCode::not_found, path);
   const bool whole = offset == 0 && size == 0;
-  const std::string statement = fmt::format("SELECT length(data), {}, {} FROM files WHERE path = ?", kEntryColumns,
-                                            whole ? "data" : "substr(data, ?, ?)");
+  std::string content = whole ? "data" : "substr(data, ?, ?)";
+  if (cached_version) content = fmt::format("CASE WHEN version <> ? THEN {} END", content);
+  const std::string statement =
+      fmt::format("SELECT length(data), {}, {} FROM files WHERE path = ?", kEntryColumns, content);
   // substr() takes 1-based 32-bit positions. No inline content is longer than that.
   constexpr uint64_t kMaxPosition = INT32_MAX - 1;
   const auto from = static_cast<int64_t>(std::min(offset, kMaxPosition) + 1);
   const auto count = static_cast<int64_t>(size == 0 ? kMaxPosition : std::min(size, kMaxPosition));
+  std::vector<Param> params;
+  if (cached_version) params.emplace_back(*cached_version);
+  if (!whole) params.insert(params.end(), {from, count});
+  params.emplace_back(path.text());
   for (int attempt = 0; attempt < kReadAttempts; ++attempt) {
-    RAGFS_ASSIGN_OR_RETURN(
-        auto result, whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()}));
+    RAGFS_ASSIGN_OR_RETURN(auto result, run(path, statement, params));
     if (result.rows.empty()) return fail_at(ErrorCode::not_found, path);
     Row& row = result.rows.front();
     SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 1), .data = std::move(row.back().text)};
     if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    if (file.entry.version == cached_version) return file;
     // Another program that replaces a large file sets `data` and `size`, and may leave `parts` unchanged. The old parts
     // are then deleted with the next write or removal.
     if (file.entry.parts == 0 || row.front().number > 0 || file.entry.size <= kInlineBytes) return file;

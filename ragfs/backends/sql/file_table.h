@@ -33,6 +33,8 @@ struct SqlEntry {
   int64_t parts = 0;    // the `owner` ID of the rows in `file_parts`; 0 if the content is inline
 
   FileMeta meta() const;
+  // Returns the `version` that a FileMeta::version of meta() stands for, or nullopt for any other text.
+  static std::optional<int64_t> parse_version(std::string_view text);
   FileInfo info(std::string_view name) const;
 };
 
@@ -69,7 +71,9 @@ class FileTable {
   Result<std::vector<SqlListing>> list(std::span<const PathView> dirs, uint32_t max_entries);
   // Returns a file's entry and a byte range of its content; `size == 0` reads to the end.
   // Errors: not_found, is_a_directory, io (the file was replaced during every attempt).
-  Result<SqlFile> read(PathView path, uint64_t offset = 0, uint64_t size = 0);
+  // The result has no data if the file has `cached_version`.
+  Result<SqlFile> read(PathView path, uint64_t offset = 0, uint64_t size = 0,
+                       std::optional<int64_t> cached_version = {});
 
   // --- Writes. The caller has started a transaction. ---
   // Errors: invalid_path if the path is too long or not UTF-8. add_*() and move() call this themselves.

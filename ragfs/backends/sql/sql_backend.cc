@@ -133,6 +133,7 @@ SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock
   traits_.max_file_bytes = max_file_bytes;
   traits_.costs = {.call = database_->is_embedded() ? CallCost::local_query : CallCost::round_trip,
                    .batched_reads = true,
+                   .conditional_reads = true,
                    .partial_write = PartialWrite::rewrites_file};
   traits_.guarantees.no_aliases = true;
   traits_.guarantees.atomic_mutations = true;
@@ -148,9 +149,13 @@ SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock
 }
 
 Result<FileContent> SqlBackend::read(const Context& ctx, PathView path, const ReadRange& range) {
-  auto file = database_->query(ctx, [&](FileTable& table) { return table.read(path, range.offset, range.size); });
+  const std::optional<int64_t> cached = SqlEntry::parse_version(range.cached_version);
+  auto file =
+      database_->query(ctx, [&](FileTable& table) { return table.read(path, range.offset, range.size, cached); });
   RAGFS_RETURN_IF_ERROR(file);
-  return FileContent{Bytes::from_string(std::move(file->data)), file->entry.meta()};
+  return FileContent{.data = Bytes::from_string(std::move(file->data)),
+                     .meta = file->entry.meta(),
+                     .is_unchanged = file->entry.version == cached};
 }
 
 Result<FileStatus> SqlBackend::stat(const Context& ctx, PathView path) {

@@ -91,7 +91,7 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
   }
   const Extent following{rest.end, rest.end + std::min(range.following_bytes, file.meta().size - rest.end)};
   const bool needs_version_check = !is_confirmed && !file.has_all(following, ctx.deadline);
-  return BlockRead{std::move(builder).finish(file.meta()), waited, needs_version_check};
+  return BlockRead{std::move(builder).finish(file.meta()), waited, needs_version_check, is_confirmed};
 } catch (const std::bad_alloc&) {
   return fail(ErrorCode::too_large, fmt::format("{}: does not fit in memory; read it in parts", target.path.text()));
 }

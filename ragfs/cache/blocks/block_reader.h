@@ -22,6 +22,7 @@ struct BlockRead {
   // is set if the bytes that the caller may read next (ReadRange::following_bytes) are not known to be cached, and no
   // backend request of this read has confirmed the version.
   bool needs_version_check = false;
+  bool is_confirmed = false;  // a backend request of this read has found this version
 };
 
 class BlockReader {

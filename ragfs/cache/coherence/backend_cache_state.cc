@@ -10,6 +10,12 @@ CachePath::Renewal CachePath::renew_leases(Deadline deadline) const {
   return {.is_current = backend->coordinator->make_current(deadline), .waited = waits};
 }
 
+void CachePath::skip_lease_wait() const {
+  if (renewal_ || !backend->coordinator->needs_epoch_lease()) return;
+  backend->coordinator->keep_epoch_lease();
+  renewal_.emplace(Renewal{.is_current = false, .waited = false});
+}
+
 Validity CachePath::check_subtrees(Stamp stamp) const {
   if (!view().subtrees_changed_since(stamp) || !rule_enabled(Rule::kSubtreeCheck)) return Validity::valid;
   Validity worst = Validity::valid;

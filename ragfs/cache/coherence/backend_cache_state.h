@@ -103,6 +103,9 @@ class CachePath {
   // True if make_current() had to wait for a backend request. That request reads the epoch record, which is stored in
   // the backend and says which invalidation log all processes must use.
   bool waited_for_lease() const { return renewal_ && renewal_->waited; }
+  // Makes make_current() return false instead of waiting for the epoch record, which is then read in the background.
+  // This is for a call that must ask the backend anyway, and would otherwise need two round trips.
+  void skip_lease_wait() const;
   // Copies the result of an earlier `other.make_current()`, so that make_current() of this object returns that result
   // instead of renewing the leases again. `other` must belong to the same file system call and backend identity.
   void make_current_like(const CachePath& other) const { renewal_ = other.renewal_; }

@@ -25,7 +25,6 @@ class CacheClock {
   // monotonic time since then.
   int64_t now_ns() const { return wall_offset_ns_ + clock_.monotonic_ns(); }
   int64_t monotonic_ns() const { return clock_.monotonic_ns(); }
-  int64_t coarse_monotonic_ns() const { return coarse_.monotonic_ns(); }  // cheaper, but up to one kernel tick behind
   int64_t ttl_ms() const { return ttl_ms_; }
 
   // Returns the age of an entry, or kUnknownAge if `filled_at_ns` is in the future. That happens if the wall clock was

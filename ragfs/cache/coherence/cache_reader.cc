@@ -171,15 +171,10 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   return true;
 }
 
-std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind kind, Validity& validity,
-                                              ServedVersions* served) {
+std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind kind, Validity& validity) {
   std::optional<Bytes> payload(std::in_place);
   PeekedHeader header;
   if (try_find(at, kind, *payload, header, validity)) {
-    if (served != nullptr) {
-      served->add(at, payload->view().substr(header.version_at, header.payload_at - header.version_at),
-                  stamp_of(header), payload->view().substr(header.payload_at));
-    }
     payload->remove_prefix(header.payload_at);
   } else {
     payload.reset();

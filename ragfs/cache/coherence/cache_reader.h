@@ -19,7 +19,6 @@
 
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
-#include "ragfs/cache/coherence/served_versions.h"
 #include "ragfs/cache/coherence/validation.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/cache/tiers/negative_cache.h"
@@ -60,8 +59,7 @@ class CacheReader {
   // find the entry.
   std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
   // Like try_lookup(), but returns only the entry's content and does not decode its metadata. Sets `validity` on a hit.
-  // Also adds the hit to `served`, unless that is nullptr.
-  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, Validity& validity, ServedVersions* served);
+  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, Validity& validity);
   bool has_memory_tier() const { return tiers_.has_memory_tier(); }
   // Call this after a non-blocking lookup has missed. Returns true if lookup() would certainly miss too. That requires
   // a provider that can rule out the key without blocking (CacheProvider::is_absent()). Always false with a near cache.

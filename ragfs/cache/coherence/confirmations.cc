@@ -25,6 +25,8 @@ constexpr uint64_t kSlotUsedFlag = 1;
 constexpr uint64_t kContentProof = 0x100;
 // Likewise for the slot that records that a file could be read. It has no version.
 constexpr uint64_t kAccessProof = 0x101;
+// Likewise for the slot that records the last check of a file's content.
+constexpr uint64_t kContentCheck = 0x102;
 
 // Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.
 uint64_t confirmation_id(const CachePath& at, uint64_t kind) {
@@ -120,6 +122,14 @@ bool Confirmations::needs_access_check(const CachePath& at, const EnvelopeInfo& 
 
 void Confirmations::add_access(const CachePath& at, const ReadStart& start) {
   if (checks_access_) add_id(confirmation_id(at, kAccessProof), 0, start);
+}
+
+void Confirmations::add_check(const CachePath& at, uint64_t version_hash, const ReadStart& start) {
+  if (start.stamp.epoch != 0) add_id(confirmation_id(at, kContentCheck), version_hash, start);
+}
+
+std::optional<ReadStart> Confirmations::find_check(const CachePath& at, uint64_t version_hash) const {
+  return find_id(confirmation_id(at, kContentCheck), version_hash, at.view().now().epoch);
 }
 
 std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const {

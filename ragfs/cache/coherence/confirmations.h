@@ -40,6 +40,8 @@ class Confirmations {
   // A pseudo-version for directories. Recording it for a path, with the kind `subtree`, says that the backend has shown
   // the path to be a directory, and not also a file.
   static constexpr uint64_t kIsDirectory = 1;
+  // Likewise for a path that is neither a directory nor a file.
+  static constexpr uint64_t kIsAbsent = 2;
 
   // The references must outlive this object. A recorded version expires at the age at which `ages` would no longer
   // serve an entry without revalidating it first. `checks_access` is MountCacheConfig::checks_access.
@@ -78,6 +80,10 @@ class Confirmations {
   bool checks_access() const { return checks_access_; }
   bool needs_access_check(const CachePath& at, const EnvelopeInfo& entry) const;
   void add_access(const CachePath& at, const ReadStart& start);
+
+  // Like add() and find(), but only for requests for the file itself, which ContentChecker relies on.
+  void add_check(const CachePath& at, uint64_t version_hash, const ReadStart& start);
+  std::optional<ReadStart> find_check(const CachePath& at, uint64_t version_hash) const;
 
  private:
   struct Slot;

@@ -75,7 +75,6 @@ void Mutation::commit(Outcome outcome) {
   intent_lock_.reset();
   const int64_t may_land_for_ms = outcome.may_apply_late ? plan_.traits().guarantees.late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
-  if (outcome.is_no_write) discovered_.push_back(kNoWriteObject);
   committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);
   intent_.reset();
   step_ = Step::committed;

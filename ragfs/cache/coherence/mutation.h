@@ -29,8 +29,7 @@ namespace ragfs {
 class Mutation {
  public:
   struct Outcome {
-    bool succeeded = false;    // true if at least one item succeeded, which the caller will report to its user
-    bool is_no_write = false;  // true if the mutation has certainly replaced no file's content (kNoWriteObject)
+    bool succeeded = false;  // true if at least one item succeeded, which the caller will report to its user
     // True if the backend call timed out and the backend may still apply it. The intent for the affected objects then
     // stays open for the backend's FileSystemTraits::late_apply_bound_ms.
     bool may_apply_late = false;

@@ -154,7 +154,6 @@ bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_has
   peeked.filled_at_ns = field(int64_t{}, offsetof(Header, filled_at_ns));
   peeked.expires_at_ns = field(int64_t{}, offsetof(Header, expires_at_ns));
   peeked.payload_at = payload_at;
-  peeked.version_at = sizeof(Header) + path.size();
   return true;
 }
 

@@ -66,7 +66,6 @@ struct PeekedHeader {
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;
   size_t payload_at = 0;  // offset of the payload
-  size_t version_at = 0;  // offset of the version, which ends at the payload
 };
 // Fills `peeked` and returns true if `object` is an envelope with the given kind, backend identity and path, and with
 // consistent lengths. Returns false for the parts of a large file (any FilePart except `whole`).

@@ -75,6 +75,8 @@ bool Prefetcher::can_fill() const {
 }
 
 bool Prefetcher::may_read(PathView path, ObjectKind kind) const {
+  // If each read asks the backend, a prefetch would save no round trip, and would only double the requests.
+  if (kind == ObjectKind::file && mount_.checks_content(path) && mount_.content_age_ns() == 0) return false;
   const CacheOp op = kind == ObjectKind::listing ? CacheOp::list : CacheOp::read;
   return mount_.serves(path, kind) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
 }

@@ -5,6 +5,7 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/listing_codec.h"
 
 namespace ragfs {
@@ -63,6 +64,12 @@ class BatchReader::Lookups {
   ReadPath::Found accept(const Context& ctx, size_t slot) {
     return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
   }
+  // Use this instead of accept() for a file whose content must be checked.
+  Result<Bytes> read_checked(const Context& ctx, size_t slot) {
+    RAGFS_ASSIGN_OR_RETURN(FileContent content, reads_.read_checked(ctx, targets_[slot], {}, std::move(results_[slot]),
+                                                                    /*triggers_prefetch=*/false));
+    return std::move(content.data);
+  }
 
  private:
   const MountCacheState& mount_;
@@ -72,7 +79,8 @@ class BatchReader::Lookups {
   std::vector<LookupResult> results_;
 };
 
-std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<const PathView> paths) {
+std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<const PathView> paths,
+                                                  ReadPurpose purpose) {
   std::vector<Result<Bytes>> results(paths.size());
   std::vector<size_t> slots(paths.size(), kNoSlot);
   std::vector<size_t> for_backend;
@@ -81,17 +89,15 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     reads_.count_served_file(paths[i], payload, waited, /*triggers_prefetch=*/false);
     results[i] = std::move(payload);
   };
-  const auto serve_entry = [&](size_t i, ReadPath::Found found) {
-    reads_.record_version(paths[i], found);
-    serve(i, std::move(*found.entry).payload(), found.waited);
-  };
 
   // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::file)) {
       for_backend.push_back(i);
-    } else if (std::optional<Bytes> payload =
-                   reads_.try_payload(mount_.cache_path(paths[i]), mount_.served_versions())) {
+    } else if (reads_.needs_check(paths[i], purpose)) {
+      slots[i] = lookups.add(paths[i], ObjectKind::file);
+      lookups.target(slots[i]).skip_lease_wait();
+    } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
       serve(i, *std::move(payload), /*waited=*/false);
     } else {
       slots[i] = lookups.add(paths[i], ObjectKind::file);
@@ -102,11 +108,14 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   lookups.run(reader_, ctx.deadline);
   for (size_t i = 0; i < paths.size(); ++i) {
     if (slots[i] == kNoSlot) continue;
-    if (lookups.is_in_blocks(slots[i])) {
+    if (reads_.needs_check(paths[i], purpose)) {
+      for_backend.push_back(i);
+    } else if (lookups.is_in_blocks(slots[i])) {
       slots[i] = kNoSlot;  // A large file, which is cached in blocks, goes through ReadPath::read().
       for_backend.push_back(i);
     } else if (lookups.hit(slots[i]) != nullptr) {
-      serve_entry(i, lookups.accept(ctx, slots[i]));
+      ReadPath::Found found = lookups.accept(ctx, slots[i]);
+      serve(i, std::move(*found.entry).payload(), found.waited);
     } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {
@@ -117,11 +126,15 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   // Step 3: revalidate or load the rest in parallel.
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (slots[i] == kNoSlot) {
-      results[i] = reads_.read(ctx, paths[i], 0, 0);
+      results[i] = reads_.read(ctx, paths[i], 0, 0, purpose);
+      return;
+    }
+    if (reads_.needs_check(paths[i], purpose)) {
+      results[i] = lookups.read_checked(ctx, slots[i]);
       return;
     }
     ReadPath::Found found = lookups.accept(ctx, slots[i]);
-    if (found.entry) return serve_entry(i, std::move(found));
+    if (found.entry) return serve(i, std::move(*found.entry).payload(), found.waited);
     if (found.error) {
       reads_.count_miss(paths[i], /*triggers_prefetch=*/false);
       results[i] = std::unexpected(*std::move(found.error));

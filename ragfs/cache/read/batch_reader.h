@@ -19,7 +19,8 @@ class BatchReader {
   BatchReader(MountCacheState& mount, CacheReader& reader, ReadPath& reads, ReadExecutor& executor)
       : mount_(mount), reader_(reader), reads_(reads), executor_(executor) {}
 
-  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths);
+  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths,
+                                       ReadPurpose purpose = ReadPurpose::content);
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
 

@@ -23,6 +23,9 @@ namespace {
 // mutation. With a remote backend, the reader waits up to this long for that read to end, and then shares the next read
 // with the other readers that have waited.
 constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
+// A reader that must check a file's content waits only this long, so that its read still costs one round trip. The
+// readers that arrive within this time share one request.
+constexpr int64_t kMaxWaitForNextCheckNs = 2 * kNsPerMs;
 constexpr int kMaxRepeatedListings = 2;
 
 // False if the fill began without a current view of the log.
@@ -166,7 +169,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
     // Without a log, do not join a backend read that is already running. Only a read that begins after the start of
     // this call is known to include every completed mutation.
     std::shared_ptr<Flight<T>> too_early;
-    if (!has_stamp(start) && rule_enabled(Rule::kNoJoinWithoutLog)) {
+    if (kind == ObjectKind::file && mount.checks_content(target.path)) {
+      too_early = flights.await_present_flight(key, Deadline::in_ns(kMaxWaitForNextCheckNs));
+    } else if (!has_stamp(start) && rule_enabled(Rule::kNoJoinWithoutLog)) {
       const int64_t wait_ns = std::min(kMaxWaitForNextFlightNs, ctx.deadline.remaining_ns() / 4);
       too_early = flights.await_present_flight(key, Deadline::in_ns(wait_ns));
     }
@@ -225,7 +230,8 @@ Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountCacheSta
                                                const ReadRange& range) {
   // Only reads with the same `range_hash` share a backend read. The secret seed keeps users from constructing different
   // ranges with equal hashes.
-  const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
+  uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
+  if (!range.cached_version.empty()) range_hash ^= hash64(range.cached_version, target.backend->absence_seed);
   FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, range_hash);
   return load_file(ctx, mount, target, ticket, range);
 }
@@ -273,6 +279,12 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountCacheSta
   // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
   const bool aliased = flags_of(content).aliased;
   if (ticket.lead) publish_to_followers(ctx, *ticket.lead, content, aliased);
+  const bool was_absent = !content && content.error().code == ErrorCode::not_found && range.is_not_directory;
+  if (was_absent || (content && content->is_unchanged)) {
+    mount.counters().add(CacheCounter::content_check);
+    mount.check_latency().add(elapsed_ns);
+    return content;
+  }
   if (!ticket.fill) return content;
   if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
   if (aliased || (content && !content->meta.is_exact)) return content;
@@ -393,15 +405,22 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
   // Do not store the entry again after a listing either, because its fill time must still say when the file could last
   // be read (Confirmations::needs_access_check()).
   Confirmations& confirmations = *target.confirmations;
-  const bool keeps_fill_time = source == ObjectKind::listing && confirmations.checks_access();
+  const bool is_checked = mount.checks_content(target.path);
+  const bool keeps_fill_time = source == ObjectKind::listing && (confirmations.checks_access() || is_checked);
+  if (is_checked && source == ObjectKind::file) confirmations.add_check(target, version_hash, fill);
   if ((is_on_disk || keeps_fill_time) &&
       confirmations.add(target, ObjectKind::file, version_hash, fill) != Confirmations::Added::no_space) {
     if (source == ObjectKind::file) confirmations.add_access(target, fill);
     return true;
   }
+  store_again(ctx, mount, target, entry, fill);
+  return true;
+}
+
+void FillCoordinator::store_again(const Context& ctx, const MountCacheState& mount, const CachePath& target,
+                                  const CacheHit& entry, const ReadStart& fill) {
   store(target, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
-  return true;
 }
 
 // --- Storing ---

@@ -11,6 +11,8 @@
 // already running, because that read may have missed a mutation. With a remote backend, such readers wait briefly for
 // the running read to end, and then share the next read.
 //
+// If a file's content must be checked (content_checker.h), a reader likewise joins only a read that began after it.
+//
 // A "direct read" is a backend read outside single-flight. It is used, for example, while a mutation of the path is
 // running, or if the table of shared reads ("flights", see single_flight.h) is full.
 // Bounds: at most `max_direct_reads` direct reads run at a time.
@@ -91,6 +93,9 @@ class FillCoordinator {
   // read was of the file itself or of its parent's listing.
   bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill, ObjectKind source);
+  // Stores the cached file `entry` again, with the stamp and the time of `fill`.
+  void store_again(const Context& ctx, const MountCacheState& mount, const CachePath& target, const CacheHit& entry,
+                   const ReadStart& fill);
 
   // Reads the first `size` bytes of a local file for a grep. If they are the whole file and at most `max_bytes`, stores
   // them as a speculative fill. The read is not shared with other callers.

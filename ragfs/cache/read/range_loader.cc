@@ -53,20 +53,31 @@ std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const Ca
 }
 
 Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  const std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
+  const ReplyChecker::PendingRead pending = replies_.begin_read(ctx, target);
+  Result<FileContent> content = read_and_fill(ctx, target, range);
+  replies_.check_read(ctx, target, pending, content);
+  return content;
+}
+
+Result<FileContent> RangeLoader::read_and_fill(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
   if (!filled) return read_exactly(ctx, target, range);
+  filled->cached_version = range.cached_version;
+  filled->is_not_directory = range.is_not_directory;
   Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
   const bool is_whole = range.is_whole() && filled->is_whole();
   if (content) {
     // If the version is not the expected one, ask the backend again. This call may have joined a read that began before
     // an outside change, while the caller already knows the new version.
     if (!check_expected_version(target.path, range, content->meta.version)) return read_exactly(ctx, target, range);
-    if (is_whole) return content;
+    if (is_whole || content->is_unchanged) return content;
     return fit_to_range(ctx, target, range, filled->offset, *std::move(content));
   }
 
   const ErrorCode code = content.error().code;
-  if (code == ErrorCode::not_found && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
+  // If each read asks the backend, a listing could not answer the next one, and would only cost another round trip.
+  const bool wants_listing = !ctx.bypass.cache && !mount_.checks_content(target.path);
+  if (code == ErrorCode::not_found && wants_listing) ancestors_.on_not_found(ctx, target);
   // A local file that grows all the time, such as a log, can fail with an I/O error if more than the requested range is
   // read, because it changes during the read. In that case, read only the requested range.
   const bool may_be_growing = code == ErrorCode::io && !mount_.backend().traits().costs.at_least(CallCost::round_trip);

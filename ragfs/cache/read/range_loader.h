@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "ragfs/cache/read/ancestor_listings.h"
+#include "ragfs/cache/read/reply_checker.h"
 
 namespace ragfs {
 
@@ -16,13 +17,15 @@ class RangeLoader {
  public:
   // The arguments must outlive this object.
   RangeLoader(MountCacheState& mount, FillCoordinator& fills, PathHints& hints, AncestorListings& ancestors,
-              BlockReader& blocks)
-      : mount_(mount), fills_(fills), hints_(hints), ancestors_(ancestors), blocks_(blocks) {}
+              ReplyChecker& replies, BlockReader& blocks)
+      : mount_(mount), fills_(fills), hints_(hints), ancestors_(ancestors), replies_(replies), blocks_(blocks) {}
 
-  // Returns exactly `range`, and fills the cache. Errors: those of FileSystem::read_range().
+  // Returns exactly `range`, fills the cache, and invalidates the entries that the reply contradicts.
+  // Errors: those of FileSystem::read_range().
   Result<FileContent> load(const Context& ctx, const CachePath& target, const ReadRange& range);
 
  private:
+  Result<FileContent> read_and_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
   // Returns the range that load() requests first: `range`, extended to the whole file or to whole blocks so that it can
   // be cached. Returns nullopt if no result could be cached.
   std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
@@ -38,6 +41,7 @@ class RangeLoader {
   FillCoordinator& fills_;
   PathHints& hints_;
   AncestorListings& ancestors_;
+  ReplyChecker& replies_;
   BlockReader& blocks_;
 };
 

@@ -34,36 +34,49 @@ bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
 
 // --- Files ---
 
-Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  if (std::optional<Bytes> data = try_read(ctx, path, offset, size)) return *std::move(data);
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, ReadPurpose purpose) {
+  if (std::optional<Bytes> data = try_read(ctx, path, offset, size, purpose)) return *std::move(data);
   RAGFS_ASSIGN_OR_RETURN(FileContent content,
-                         read_blocking(ctx, path, {.offset = offset, .size = size, .data_only = true}));
+                         read_blocking(ctx, path, {.offset = offset, .size = size, .data_only = true}, purpose));
   return std::move(content.data);
 }
 
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  const ReadPurpose purpose = range.expected_version.empty() ? ReadPurpose::content : ReadPurpose::known_version;
   if (!ctx.bypass.cache && mount_.may_hit(path)) {
-    std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
+    std::optional<CacheHit> hit =
+        needs_check(path, purpose) ? try_find_checked(path) : try_find(mount_.cache_path(path), ObjectKind::file);
     if (hit && has_expected_version(*hit, range)) return serve(path, {std::move(hit)}, range);
   }
-  return read_blocking(ctx, path, range);
+  return read_blocking(ctx, path, range, purpose);
 }
 
-std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size,
+                                        ReadPurpose purpose) {
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
-  std::optional<Bytes> data = try_payload(mount_.cache_path(path), mount_.served_versions());
+  std::optional<Bytes> data =
+      needs_check(path, purpose)
+          ? try_find_checked(path).transform([](CacheHit hit) { return std::move(hit).payload(); })
+          : try_payload(mount_.cache_path(path));
   if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
   count_served_file(path, *data, /*waited=*/false, /*triggers_prefetch=*/true);
   return data;
 }
 
-Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range) {
+Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range,
+                                            ReadPurpose purpose) {
   const CachePath target = mount_.cache_path(path);
   if (!mount_.serves(path, ObjectKind::file)) return read_uncached(ctx, target, range);
   if (ctx.bypass.cache) {
     mount_.counters().add(CacheCounter::bypass);
-    return load_range(ctx, target, range);
+    return ranges_.load(ctx, target, range);
+  }
+  if (needs_check(path, purpose)) {
+    target.skip_lease_wait();
+    const bool is_miss = reader_.is_certain_miss(target, ObjectKind::file);
+    LookupResult lookup = is_miss ? LookupResult() : reader_.lookup(target, ObjectKind::file, ctx.deadline);
+    return read_checked(ctx, target, range, std::move(lookup), /*triggers_prefetch=*/true);
   }
 
   Found found = find_for_read(ctx, target, range);
@@ -78,7 +91,35 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
   }
 
   count_miss(path, /*triggers_prefetch=*/true);
-  return load_range(ctx, target, range);
+  return ranges_.load(ctx, target, range);
+}
+
+Result<FileContent> ReadPath::read_checked(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                           LookupResult lookup, bool triggers_prefetch) {
+  if (lookup.hit && checks_.is_checked(target, *lookup.hit)) {
+    if (!lookup.hit->has_content()) return read_blocks(ctx, target, {std::move(lookup.hit)}, range);
+    return serve(target.path, {std::move(lookup.hit)}, range);
+  }
+  std::optional<CacheHit> entry = lookup.hit ? std::move(lookup.hit) : std::move(lookup.unconfirmed);
+  if (!entry && target.make_current(ctx.deadline) && checks_.is_checked_absent(target)) {
+    mount_.counters().add(CacheCounter::negative_hit);
+    return fail_at(ErrorCode::not_found, target.path);
+  }
+  Result<ContentChecker::Checked> checked = checks_.read(ctx, target, range, std::move(entry));
+  if (checked && checked->is_cached) {
+    count_served_file(target.path, checked->content.data, /*waited=*/true, triggers_prefetch);
+  } else {
+    count_miss(target.path, triggers_prefetch);
+  }
+  RAGFS_RETURN_IF_ERROR(checked);
+  return std::move(checked->content);
+}
+
+std::optional<CacheHit> ReadPath::try_find_checked(PathView path) {
+  const CachePath target = mount_.cache_path(path);
+  std::optional<CacheHit> hit = reader_.try_lookup(target, ObjectKind::file);
+  if (hit && !checks_.is_checked(target, *hit)) hit.reset();
+  return hit;
 }
 
 // Reads a path whose content is not cached. In the subtrees of the setting `negative_only_prefixes`, the result "not
@@ -86,7 +127,9 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
 Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range) {
   mount_.counters().add(CacheCounter::bypass);
   const auto read_backend = [&] { return mount_.backend().read_range(ctx, target.path, range); };
-  if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
+  if (!mount_.policy().has_negative_only() || !mount_.uses_cache() || mount_.checks_content(target.path)) {
+    return read_backend();
+  }
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (policy.negative_ttl_ms == 0) return read_backend();
   if (policy.may_hit && is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
@@ -109,7 +152,6 @@ ReadPath::Found ReadPath::find_for_read(const Context& ctx, const CachePath& tar
 
 FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) {
   RAGFS_DCHECK(found.entry && found.entry->has_content());
-  record_version(path, found);
   FileContent content;
   if (!range.data_only) content.meta = found.entry->meta();
   content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
@@ -121,7 +163,7 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
                                           const ReadRange& range) {
   const auto load = [&] {
     count_miss(target.path, /*triggers_prefetch=*/false);
-    return load_range(ctx, target, range);
+    return ranges_.load(ctx, target, range);
   };
   FileMeta meta = found.entry->meta();
   // Read the backend if this mount's settings do not allow blocks for the file. The entry, which holds only the file's
@@ -137,7 +179,6 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
     read->waited = true;
   }
   if (read) {
-    if (!read->needs_version_check) record_version(target.path, found);
     mount_.counters().add(found.waited || read->waited ? CacheCounter::file_miss : CacheCounter::file_hit);
     return std::move(read->content);
   }
@@ -162,24 +203,17 @@ bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std:
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {
-  RAGFS_ASSIGN_OR_RETURN(FileContent content, load_range(ctx, target, {}));
+  RAGFS_ASSIGN_OR_RETURN(FileContent content, ranges_.load(ctx, target, {}));
   return std::move(content.data);
-}
-
-Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  const ReplyChecker::PendingRead pending = replies_.begin_read(ctx, target);
-  Result<FileContent> content = ranges_.load(ctx, target, range);
-  replies_.check_read(ctx, target, pending, content);
-  return content;
 }
 
 // --- Lookups ---
 
 // Force inlining, because every hit in memory runs this function. The compiler's own limits would leave several calls
 // in it.
-[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target, ServedVersions* served) {
+[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
   Validity validity = Validity::valid;
-  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity, served);
+  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
   if (validity == Validity::revalidate_after_serving) mount_.check_later(target.path, ObjectKind::file);
   return payload;
 }
@@ -224,7 +258,6 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
     const Result<Revalidation> checked = replies_.revalidate(ctx, target, entry);
     is_current = checked == Revalidation::renewed;
     found.waited = true;
-    found.is_confirmed = is_current;
     if (!checked && checked.error().code == ErrorCode::timeout) found.error = checked.error();
     if (checked == Revalidation::removed && mount_.backend().traits().has_prefix_directories()) {
       found.error = fail_at(ErrorCode::not_found, target.path).error();
@@ -254,14 +287,6 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   return ListedVersion{(*listed)->version_hash, start};
 }
 
-void ReadPath::record_version(PathView path, const Found& found) const {
-  ServedVersions* const served = mount_.served_versions();
-  if (served == nullptr || found.is_confirmed) return;
-  const DecodedEnvelope& envelope = found.entry->envelope;
-  served->add(mount_.cache_path(path), envelope.info.version, stamp_of(envelope.info),
-              found.entry->has_content() ? std::optional(envelope.payload) : std::nullopt);
-}
-
 bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {
   if (!reader_.is_known_absent(target, ctx.deadline)) return false;
   mount_.counters().add(target.waited_for_lease() ? CacheCounter::file_miss : CacheCounter::negative_hit);
@@ -277,6 +302,7 @@ bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, bool wai
 }
 
 bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  if (call == ReadCall::read && mount_.checks_content(path)) return false;
   if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(mount_.cache_path(path))) return false;
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
   return true;

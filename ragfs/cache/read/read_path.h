@@ -4,6 +4,7 @@
 // backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, serves it and
 // queues a background revalidation, or revalidates it before serving it. This class also counts hits and misses.
 // The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
+// If the mount checks the content of files, ContentChecker answers each read that no recent check covers.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -13,6 +14,7 @@
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/ancestor_listings.h"
+#include "ragfs/cache/read/content_checker.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/read/range_loader.h"
 #include "ragfs/cache/read/reply_checker.h"
@@ -21,6 +23,13 @@ namespace ragfs {
 
 class BlockReader;
 class Prefetcher;
+
+// Only the first of these needs a check of the file's content (`content_revalidate_ms`).
+enum class ReadPurpose : uint8_t {
+  content,
+  known_version,  // a further part of an open file, whose first read was checked
+  search,
+};
 
 class ReadPath {
  public:
@@ -33,7 +42,6 @@ class ReadPath {
     std::optional<CacheHit> entry;  // if set, the entry may be served
     bool waited = false;
     std::optional<Error> error = {};
-    bool is_confirmed = false;  // the backend has confirmed the entry's version during this call
   };
   struct FoundStat {
     CachedStat answer;
@@ -49,15 +57,18 @@ class ReadPath {
         fills_(fills),
         directories_(directories),
         ancestors_(mount, reader, fills, hints, directories),
-        ranges_(mount, fills, hints, ancestors_, blocks),
+        ranges_(mount, fills, hints, ancestors_, replies, blocks),
+        checks_(mount, fills, ancestors_, ranges_, replies, blocks),
         replies_(replies),
         blocks_(blocks),
         prefetcher_(prefetcher) {}
 
   // The following methods behave like the FileSystem methods of the same names.
-  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size,
+                     ReadPurpose purpose = ReadPurpose::content);
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
-  std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
+  std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0,
+                                ReadPurpose purpose = ReadPurpose::content);
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_prefetch,
                                          const ReadDirOptions& options = {});
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, const ReadDirOptions& options);
@@ -76,16 +87,20 @@ class ReadPath {
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
   // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
   // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
-  // try_payload() adds its hit to `served`, unless that is nullptr, as it is for a search, whose caller edits nothing.
-  std::optional<Bytes> try_payload(const CachePath& target, ServedVersions* served = nullptr);
+  std::optional<Bytes> try_payload(const CachePath& target);
   std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
   // Looks up a file and may block. Call it after a non-blocking lookup has missed. It returns no entry for a large file
   // that is cached in blocks.
   Found find_file(const Context& ctx, const CachePath& target);
+  // True if a read of `path` must use read_checked(), instead of accept() and the methods that follow it.
+  bool needs_check(PathView path, ReadPurpose purpose) const {
+    return mount_.checks_content(path) && purpose == ReadPurpose::content;
+  }
+  // Reads a file whose content must be checked, and counts the hit or miss. `lookup` is the lookup of its entry.
+  Result<FileContent> read_checked(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                   LookupResult lookup, bool triggers_prefetch);
   // Returns the entry that `lookup` has found if it may be served, after revalidating it if necessary.
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
-  // Call this before `found.entry` answers a read of the file's content, so that EditGuard knows the served version.
-  void record_version(PathView path, const Found& found) const;
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
   // True if the listing of an ancestor proves that the path is absent. In that case, it increments the counter
@@ -131,7 +146,9 @@ class ReadPath {
   };
 
   // Performs a read that this process's memory could not answer. It may wait for the provider and the backend.
-  Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
+  Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range, ReadPurpose purpose);
+  // Returns the file's entry if it is in this process's memory and a recent check covers it. Never blocks.
+  std::optional<CacheHit> try_find_checked(PathView path);
   Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
   Found find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
   // serve() answers from the entry of a small file, and read_blocks() from the blocks of a large file. Both count the
@@ -140,8 +157,6 @@ class ReadPath {
   Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,
                                   const ReadRange& range);
   bool is_version_gone(const Context& ctx, const CachePath& target, std::string_view version);
-  // Reads a range from the backend after a miss, and fills the cache.
-  Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);
   Found find(const Context& ctx, const CachePath& target, ObjectKind kind);
   Found revalidate(const Context& ctx, const CachePath& target, CacheHit entry);
@@ -160,6 +175,7 @@ class ReadPath {
   KnownDirectories& directories_;
   AncestorListings ancestors_;
   RangeLoader ranges_;
+  ContentChecker checks_;
   ReplyChecker& replies_;
   BlockReader& blocks_;
   Prefetcher* const prefetcher_;

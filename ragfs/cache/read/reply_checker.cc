@@ -133,6 +133,16 @@ void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const
   compare(ctx, target, {read.start, Finding::file, hash64(content->meta.version)});
 }
 
+void ReplyChecker::check_entry(const Context& ctx, const CachePath& target, const CacheHit& entry, Stamp start,
+                               const Result<FileContent>& content) {
+  if (content ? content->meta.version == entry.envelope.info.version
+              : finding_of(content.error()) == Finding::nothing) {
+    return;
+  }
+  if (!content) core_.tiers().erase_file(target, ctx.deadline);
+  if (start.epoch == 0 && mount_.trusts_log()) outside_.require_revalidation(target.path);
+}
+
 // Like a fill, a revalidation takes its stamp before it reads the version from the backend.
 Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
   if (entry.envelope.info.version.empty()) return Revalidation::rejected;

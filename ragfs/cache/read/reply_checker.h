@@ -56,6 +56,10 @@ class ReplyChecker {
   PendingRead begin_read(const Context& ctx, const CachePath& target) const;
   void check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
                   const Result<FileContent>& content);
+  // Compares the result of a read that began at `start` with `entry`, the file's entry from before that read. This
+  // covers what check_read() cannot: an entry in a remote provider, and a read without a stamp.
+  void check_entry(const Context& ctx, const CachePath& target, const CacheHit& entry, Stamp start,
+                   const Result<FileContent>& content);
 
  private:
   enum class Finding : uint8_t { nothing, file, directory, file_or_directory, absent, no_directory, denied };

@@ -282,6 +282,10 @@ class TreeWalker::SearchSource final : public NameSource {
     return read_file(ctx(), file, offset, size);
   }
 
+  std::vector<Result<Bytes>> read_many(std::span<const PathView> files) override {
+    return walker_.batches_.read_many(ctx(), files, ReadPurpose::search);
+  }
+
   ReadBatching read_batching(const GrepOptions& options) const override {
     if (!reads_batches_) return {};
     // Keep the first batch small if the number of matches is limited, because each file that is read after the last
@@ -443,7 +447,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   const CachedStat& info = stat.answer;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
-  if (!is_small_file) return reads_.read(ctx, path, offset, size);
+  if (!is_small_file) return reads_.read(ctx, path, offset, size, ReadPurpose::search);
   std::optional<Bytes> payload = reads_.try_payload(target);
   ReadPath::Found found;
   if (!payload) found = reads_.find_file(ctx, target);

@@ -59,18 +59,9 @@ bool may_apply_late(const R& result) {
          (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
 }
 
-// True if the result says that the backend is as it was before the call.
-template <typename R>
-bool has_changed_nothing(const R& result) {
-  if (!result.has_value()) return result.error().effect == Effect::none;
-  if constexpr (std::derived_from<R, Result<bool>>) return !*result;  // a compare-and-swap that found other content
-  return false;
-}
-
 // The summary of a backend call's results.
 struct BackendOutcome {
   bool succeeded = false;  // true if the call has succeeded for at least one path
-  bool changed_nothing = false;
   bool aliased = false;
   bool may_apply_late = false;
 
@@ -83,7 +74,6 @@ template <typename R>
 BackendOutcome summarize_results(R& result) {
   const auto results = as_batch(result);
   return {.succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); }),
-          .changed_nothing = std::ranges::all_of(results, [](const auto& one) { return has_changed_nothing(one); }),
           .aliased = flags_of(result).aliased,
           .may_apply_late = std::ranges::any_of(results, [](const auto& one) { return may_apply_late(one); })};
 }
@@ -169,13 +159,6 @@ class WritePath::Write {
     return run(std::span(&change, 1), call_backend);
   }
 
-  // For an operation that leaves the content of every file as it is, even if it succeeds.
-  template <typename Call>
-  auto run_keeping_content(PathView target, const Call& call_backend) {
-    keeps_content_ = true;
-    return run(target, call_backend);
-  }
-
   template <typename Call>
   auto run(PathView source, PathView target, const Call& call_backend) {
     const std::array<Change, 2> changes = {Change{source}, Change{target}};
@@ -234,18 +217,14 @@ class WritePath::Write {
   }
 
   void commit_changes(std::span<const Change> changes, const BackendOutcome& outcome) {
-    const bool is_no_write = keeps_content_ || (outcome.changed_nothing && !outcome.may_apply_late);
-    ServedVersions* const served = outcome.succeeded && !is_no_write ? writes_.mount_.served_versions() : nullptr;
     for (const Change& change : changes) {
       // An aliased change, such as a write through a symlink, is also visible under another path. The intent did not
       // cover that path, so add its directory to the commit.
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.prefetcher_ != nullptr) writes_.prefetcher_->on_change(change.path);
-      if (served != nullptr) served->forget(writes_.mount_.cache_path(change.path));
     }
     const bool defers = needs_late_request_wait(outcome) && writes_.mount_.trusts_log();
     mutation_.commit({.succeeded = outcome.succeeded,
-                      .is_no_write = is_no_write,
                       .may_apply_late = outcome.may_apply_late,
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
@@ -320,7 +299,6 @@ class WritePath::Write {
   // changes.
   std::vector<WriteHints> hints_;
   bool is_lock_file_ = false;
-  bool keeps_content_ = false;
   std::optional<Stamp> final_commit_;
 };
 
@@ -386,19 +364,19 @@ FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
-  return Write(*this, ctx, plan_creation(path)).run_keeping_content(path, [&](const Context& locked) {
+  return Write(*this, ctx, plan_creation(path)).run(path, [&](const Context& locked) {
     return backend_.touch(locked, path);
   });
 }
 
 FlaggedResult<void> WritePath::set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) {
-  return Write(*this, ctx, plan_path(path)).run_keeping_content(path, [&](const Context& locked) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
     return backend_.set_mtime(locked, path, mtime_ns);
   });
 }
 
 FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return Write(*this, ctx, plan_path(path)).run_keeping_content(path, [&](const Context& locked) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
     return backend_.chmod(locked, path, mode);
   });
 }
@@ -427,9 +405,7 @@ FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path, con
 }
 
 Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
-  return Write(*this, ctx, plan_subtree(path)).run_keeping_content(path, [](const Context&) {
-    return FlaggedResult<void>();
-  });
+  return Write(*this, ctx, plan_subtree(path)).run(path, [](const Context&) { return FlaggedResult<void>(); });
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {

@@ -131,6 +131,10 @@ void print_coordination(Console& console, const Json& coordination) {
       console.line(fmt::format("upgrade     {} min {} s left for {}; until then, no read counts as a hit", left_s / 60,
                                left_s % 60, console.name(mount)));
     }
+    if (status.contains("check_advice")) {
+      console.line(fmt::format("advice      {}: {}", console.name(mount),
+                               console.name(status.at("check_advice").get<std::string>())));
+    }
     if (status.contains("scan_warning")) {
       console.line(fmt::format("warning     {}: {}", console.name(mount),
                                console.name(status.at("scan_warning").get<std::string>())));

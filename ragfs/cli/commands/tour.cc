@@ -189,10 +189,30 @@ void print_cache(Console& console, const CacheReport& report) {
   }
 }
 
+// The tour shows hits, so its mounts serve content without a check, unless the user has given the setting.
+void allow_hits(const GlobalOptions& options, Config& config) {
+  for (size_t i = 0; i < config.mounts.size(); ++i) {
+    const bool is_given = options.content_revalidate_ms.has_value() ||
+                          config.places.contains(fmt::format("storage.agfs.mounts[{}].content_revalidate_ms", i));
+    if (!is_given) config.mounts[i].content_revalidate_ms = kDefaultRevalidateMs;
+  }
+}
+
+void print_content_setting(Console& console, const Config& config) {
+  for (const MountConfig& mount : config.mounts) {
+    if (!mount.supports_exclusive() || mount.is_exclusive()) continue;
+    console.line(escape_for_terminal(
+        fmt::format("           {} has content_revalidate_ms {}; with the default, 0, each read asks the storage",
+                    mount.path, mount.content_revalidate_ms)));
+  }
+}
+
 }  // namespace
 
 ExitCode run_tour(Session& session, const TourOptions& options) {
   session.set_long_running();  // cache as a server does, which includes creating a missing epoch record
+  const Result<Instance*> opened = session.instance([&](Config& config) { allow_hits(session.options(), config); });
+  if (!opened) return session.console().report("tour", opened.error());
   return with_instance(session, "tour", [&](Instance& instance, const Context& context) {
     Console& console = session.console();
     TreeOptions tree_options;
@@ -219,6 +239,7 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     } else {
       print_passes(console, cold, warm);
       print_cache(console, instance.cache_report());
+      print_content_setting(console, instance.config());
       print_next_steps(session);
     }
     const uint64_t failed = std::max(cold.failed, warm.failed);

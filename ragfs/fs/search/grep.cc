@@ -303,7 +303,7 @@ class Grep {
       if (file.is_batched) batch.push_back(file.path);
     }
     std::vector<Result<Bytes>> contents;
-    if (!batch.empty()) contents = source_.fs().read_many(ctx_, batch);
+    if (!batch.empty()) contents = source_.read_many(batch);
     auto content = contents.begin();
     for (QueuedFile& file : files) {
       if (file.is_batched) {

@@ -36,6 +36,7 @@ Json coordination_json(const CacheReport& report) {
       json[mount.path]["floor_rises"][std::string(kFloorCauseNames[cause])] = status.floor_rises[cause];
     }
     if (!mount.scan_warning.empty()) json[mount.path]["scan_warning"] = mount.scan_warning;
+    if (!mount.check_advice.empty()) json[mount.path]["check_advice"] = mount.check_advice;
     if (mount.upgrade_period_left_ms > 0) json[mount.path]["upgrade_period_left_ms"] = mount.upgrade_period_left_ms;
   }
   return json;

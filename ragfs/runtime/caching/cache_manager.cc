@@ -229,7 +229,7 @@ Result<void> CacheManager::wrap(OpenedMount& mount, std::vector<std::string>& wa
 void CacheManager::add(const OpenedMount& mount) {
   {
     const ForkSafeLock lock(mutex_);
-    mounts_.push_back({mount.path, mount.cache, mount.uses_cache});
+    mounts_.push_back({mount.path, mount.cache, mount.uses_cache, mount.backend_calls});
   }
   // Apply the current state, because set_on() or close() may have run since wrap() and has then missed this mount.
   if (mount.uses_cache) mount.cache->cache()->set_enabled(on_);
@@ -301,22 +301,10 @@ void CacheManager::require_revalidation_unless_watched(PathView path) {
   });
 }
 
-std::function<Result<bool>()> CacheManager::prepare_edit_check(PathView path) const {
-  std::function<Result<bool>()> check;
-  (void)for_each_mount(mounts(), path, [&](const ManagedMount& mount, PathView file) -> Result<void> {
-    if (!mount.uses_cache || file.is_root()) return {};
-    const std::shared_ptr<CachedFileSystem> cache = mount.file_system->cache();
-    std::optional<ServedVersion> served = cache->edit_guard().find_served(file);
-    if (served && mount.file_system->is_watched()) {
-      // The cache has not hidden a change that inotify has reported, so such a change must not refuse the edit.
-      mount.file_system->process_events();
-      served = cache->edit_guard().find_served(file);
-    }
-    if (served)
-      check = [cache, file = Path(file), served] { return cache->edit_guard().has_hidden_change(file, *served); };
-    return {};
+bool CacheManager::checks_content(PathView mount_path, PathView path) const {
+  return std::ranges::any_of(mounts(), [&](const ManagedMount& mount) {
+    return mount.path.view() == mount_path && mount.file_system->cache()->checks_content(path);
   });
-  return check;
 }
 
 CacheProvider& CacheManager::provider() const { return process()->provider(); }

@@ -81,12 +81,10 @@ class CacheManager {
   // take absolute paths in the mount table.
   // Makes this process revalidate its entries at and below `path` once, unless a watcher reports their changes.
   void require_revalidation_unless_watched(PathView path);
+  // Returns MountCacheState::checks_content() for `path`, which is relative to the mount at `mount_path`.
+  bool checks_content(PathView mount_path, PathView path) const;
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
   void revalidate(const std::vector<Path>& paths);
-
-  // Call this before an edit locks the absolute `path`, and call the result while the lock is held. The result is
-  // EditGuard::has_hidden_change() for that file. It is empty if the cache has served nothing that needs the check.
-  std::function<Result<bool>()> prepare_edit_check(PathView path) const;
 
   Result<void> close(Deadline deadline);
   // Waits until no unanswered request of a mutation can still reach its backend, for up to 12 s. Call this before the

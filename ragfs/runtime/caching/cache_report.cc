@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <initializer_list>
 
+#include "ragfs/fs/operation_stats.h"
 #include "ragfs/runtime/caching/process_cache.h"
 #include "ragfs/runtime/caching/reopening_file_system.h"
 
@@ -18,6 +19,21 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
+// Returns advice if the mount has spent most of its time in the backend on checks that found no change, or else "".
+std::string content_check_advice(const CachedFileSystem& cache, const OperationStats& calls) {
+  constexpr uint64_t kMinChecks = 100;
+  const LatencySnapshot checks = cache.content_checks();
+  if (checks.count < kMinChecks) return "";
+  // `calls` only estimates the time of reads and listings, so take those from the cache's own histograms.
+  uint64_t total_ns = cache.backend_reads().sum_ns + cache.backend_listings().sum_ns;
+  for (const OperationSnapshot& each : calls.snapshot()) {
+    if (each.operation != Operation::read && each.operation != Operation::read_dir) total_ns += each.total_ns;
+  }
+  if (checks.sum_ns <= total_ns / 2) return "";
+  return "most of the storage's time goes to checks of unchanged files. If no other program changes the files, set "
+         "content_revalidate_ms to 60000";
+}
+
 void report_mounts(ProcessCache& process, const CacheSnapshot& snapshot, CacheReport& report) {
   std::vector<uint64_t> totals = snapshot.removed_counts;
   totals.resize(kCacheCounterCount);
@@ -30,6 +46,10 @@ void report_mounts(ProcessCache& process, const CacheSnapshot& snapshot, CacheRe
       own.coordination = cache.coordinator().status();
       own.is_exclusive = cache.is_exclusive();
       own.scan_warning = cache.scan_warning();
+      // In these two cases, each read would ask the backend with any setting.
+      if (own.coordination->mode != CoordinationMode::revalidate && !snapshot.is_shared) {
+        own.check_advice = content_check_advice(cache, *mount.backend_calls);
+      }
       own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !snapshot.is_shared &&
                         !cache.coordinator().is_in_upgrade_period();
       const Deadline upgrade_end = cache.coordinator().upgrade_period_end();

@@ -39,6 +39,7 @@ struct CacheMountReport {
   bool is_exclusive = false;                       // see AgePolicy::is_exclusive()
   bool is_non_local = false;                       // see LocalRoot::is_local()
   std::string scan_warning;                        // see Scanner::warning()
+  std::string check_advice;                        // set if checks of content take most of the backend's time
   int64_t upgrade_period_left_ms = 0;              // 0 outside such a period
 };
 

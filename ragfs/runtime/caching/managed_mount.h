@@ -12,12 +12,14 @@
 
 namespace ragfs {
 
+class OperationStats;
 class ReopeningFileSystem;
 
 struct ManagedMount {
   Path path;
   std::shared_ptr<ReopeningFileSystem> file_system;
   bool uses_cache = false;
+  std::shared_ptr<const OperationStats> backend_calls = {};
 };
 
 // Calls `visit` for the mount that contains the absolute `path`, and passes the path relative to that mount. Then calls

@@ -91,6 +91,10 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
     config.grep_keeps_small_files = !mount.config.cached_grep && provider.zero_copy && !provider.outlives_process;
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
+  if (mount.config.checks_content() && !traits.process_local && services.local_root == nullptr) {
+    config.content_revalidate_ms = mount.config.content_revalidate_ms;
+    config.is_in_lock_set = mount.is_in_lock_set;
+  }
   config.object_locks = {mount.backend, services.object_locks};
   config.on_outside_change = log_outside_changes(log, path);
   config.on_tree_scan_failure = log_tree_scan_failures(log, path);
@@ -108,7 +112,6 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.is_openviking_storage = mount.config.is_openviking_storage;
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
-  config.guards_edits = mount.has_lock_sets && !traits.process_local;
   config.policy = policy_config(settings.cache);
   config.blocks = block_config(settings, traits, provider);
   for (const std::string& prefix : mount.config.bypass_prefixes) {

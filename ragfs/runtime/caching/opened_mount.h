@@ -3,6 +3,7 @@
 // Thread-safety: belongs to the thread that mounts the backend.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 
@@ -21,7 +22,6 @@ struct OpenedMount {
   MountConfig config;
   Path path;
   std::shared_ptr<Backend> backend;
-  bool has_lock_sets = false;  // true in the Python module, whose callers may read a file and then lock it (EditGuard)
   // True if the mount is added to a running Instance. Its entries are then revalidated once: the cache may hold entries
   // from an earlier mount of the same storage, and other programs may have changed the files since then.
   bool is_added_after_start = false;
@@ -31,6 +31,8 @@ struct OpenedMount {
   // so every hit is revalidated.
   std::optional<Deadline> upgrade_period_end = {};
 
+  // Set by Instance::add_cache(); see MountCacheConfig.
+  std::function<bool(PathView)> is_in_lock_set = {};
   // CacheManager::wrap() sets the next three fields. It is not called for a control backend, such as queuefs.
   std::shared_ptr<ReopeningFileSystem> cache = {};
   std::shared_ptr<const OperationStats> backend_calls = {};

@@ -49,8 +49,6 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
 
   // Returns the current CachedFileSystem. Blocks if the cache must be opened again, and otherwise makes no system call.
   std::shared_ptr<CachedFileSystem> cache();
-  // Waits until the watcher of a local directory has processed the queued inotify events, as each read does.
-  void process_events() { prepare(Operation::read); }
   // True if inotify watches the directory, so that each read first learns of the changes by other programs.
   bool is_watched();
   // See DirectoryWatcher::is_free_of_lock_files(). False if the directory is not watched.

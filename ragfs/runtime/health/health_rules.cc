@@ -44,7 +44,8 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
   const bool is_cached = cached != cache.mounts.end() && cached->coordination;
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
-  if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
+  // Neither a large tree nor the time of checks is a fault, so the state stays `ok`.
+  if (is_cached) health.hint = cached->scan_warning.empty() ? cached->check_advice : cached->scan_warning;
   const bool is_blocked = troubles.is_blocked && mount.cached;
   if (failure && failure->code == ErrorCode::read_only && !is_blocked) {
     health.degradation = Degradation::failing_writes;

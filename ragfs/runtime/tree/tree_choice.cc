@@ -31,6 +31,20 @@ Result<void> override_exclusive(Config& config, bool exclusive) {
   return {};
 }
 
+Result<void> override_content_revalidate(Config& config, int64_t ms) {
+  const auto refuse = [](std::string_view reason) {
+    return fail(ErrorCode::invalid_argument, fmt::format("--content-revalidate-ms: {}; remove the option", reason));
+  };
+  if (std::ranges::none_of(config.mounts, &MountConfig::supports_exclusive)) {
+    return refuse("no mount is in S3 or in a database");
+  }
+  for (MountConfig& mount : config.mounts) {
+    if (mount.is_exclusive() && ms < mount.revalidate_ms) return refuse("it has no effect on an exclusive mount");
+    if (mount.supports_exclusive()) mount.content_revalidate_ms = ms;
+  }
+  return {};
+}
+
 bool needs_lock_files(const MountConfig& mount) {
   if (mount.local_dir.empty()) return false;
   const auto backend = LocalBackend::open({.root_dir = mount.local_dir});
@@ -117,6 +131,9 @@ Result<void> apply_tree_choice(const TreeChoice& choice, Config& config) {
   choose_default_locks(config);
   RAGFS_RETURN_IF_ERROR(adopt_coordination_from_module(config));
   if (choice.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(config, *choice.exclusive));
+  if (choice.content_revalidate_ms) {
+    RAGFS_RETURN_IF_ERROR(override_content_revalidate(config, *choice.content_revalidate_ms));
+  }
   if (!choice.durability.empty()) RAGFS_RETURN_IF_ERROR(override_durability(config, choice.durability));
   return {};
 }

@@ -19,8 +19,9 @@ struct TreeChoice {
   std::string config_file;
   std::string root;    // a directory or URL to mount at "/". It may contain a password; print describe_root().
   CacheOptions cache;  // only with `root`
-  std::optional<bool> exclusive;  // overrides that of every mount that supports it
-  std::string durability;         // overrides that of every persistent mount; "" = as configured
+  std::optional<bool> exclusive;                 // overrides that of every mount that supports it
+  std::optional<int64_t> content_revalidate_ms;  // likewise
+  std::string durability;                        // overrides that of every persistent mount; "" = as configured
 };
 
 // Errors: invalid_argument if --root, --config and the --cache options conflict.
@@ -33,7 +34,7 @@ std::string config_file_of(const TreeChoice& choice);
 // Errors: config; invalid_argument if there is no configuration, or an option is unusable.
 Result<Config> load_tree_config(const TreeChoice& choice, MountsNeeded mounts);
 
-// Applies the default path locks, the coordination of OpenViking's module, --exclusive and --durability.
+// Applies the default path locks, the coordination of OpenViking's module, and the options that override settings.
 // Errors: config; invalid_argument if an option applies to no mount.
 Result<void> apply_tree_choice(const TreeChoice& choice, Config& config);
 

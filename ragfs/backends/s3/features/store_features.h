@@ -110,6 +110,8 @@ class StoreFeatures {
   std::atomic<bool> is_versioned{false};                    // a response has shown that the bucket has versions
   std::atomic<Answer> reveals_versioning{Answer::unknown};  // no: GetBucketVersioning is denied
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
+  // A GET with If-None-Match was rejected or ignored, or its status 304 did not show the version.
+  std::atomic<bool> lacks_conditional_get{false};
   // The results of condition_probe.h.
   std::atomic<EtagKind> etag_kind{EtagKind::unknown};
   std::atomic<bool> delete_condition_probed{false};  // probe_delete_condition() is running, or need not run again

@@ -27,6 +27,8 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
   RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> content, read_object(ctx, path, range));
+  if (content && content->is_unchanged) return *std::move(content);
+  if (!content && range.is_not_directory) return fail_at(ErrorCode::not_found, path);
   // Every start reads the guard file. Its name is reserved, so a directory of that name need not be looked for.
   if (path.name() == kStorageGuardName && path.depth() == 1) {
     if (!content) return fail_at(ErrorCode::not_found, path);

@@ -107,6 +107,7 @@ class Bucket {
     Bytes data;
     ObjectMeta meta;             // of the whole object, also for a range
     bool range_ignored = false;  // the store has sent more than the range
+    bool is_unchanged = false;   // see FileContent
   };
   // For the GET of a whole object. range_reader.h reads ranges.
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;

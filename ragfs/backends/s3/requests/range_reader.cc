@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "ragfs/backends/s3/requests/s3_xml.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
@@ -131,9 +132,9 @@ Result<RangeAttempt> read_past_end(const Bucket& bucket, const Context& ctx, con
   return take_range(bucket, key, {.meta = *meta}, BodyPlace(), range);  // unusable if the object has grown since
 }
 
-Result<RangeAttempt> try_get_range(const Bucket& bucket, const Context& ctx, const std::string& key,
-                                   const ReadRange& range) {
-  RAGFS_ASSIGN_OR_RETURN(S3Response response, send_get(bucket, ctx, key, range));
+// Interprets the `response` to a GET of `range`.
+Result<RangeAttempt> parse_range(const Bucket& bucket, const Context& ctx, const std::string& key,
+                                 const ReadRange& range, S3Response response) {
   if (response.status == 416) return read_past_end(bucket, ctx, key, range);
   const BodyPlace place = place_of_body(response, range);
   RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> body, bucket.parse_body(std::move(response)));
@@ -151,21 +152,73 @@ Result<RangeAttempt> try_get_range(const Bucket& bucket, const Context& ctx, con
   return take_range(bucket, key, *body, place, range);
 }
 
-}  // namespace
-
-RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+RangeResult download_range(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
   if (range.is_whole()) return bucket.parse_get(send_get(bucket, ctx, key, range));
   RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> reused, reuse_whole_object(bucket, ctx, key, range));
   if (reused) return reused;
 
   for (int i = 0; i < kRangeAttempts; ++i) {
-    RAGFS_ASSIGN_OR_RETURN(RangeAttempt attempt, try_get_range(bucket, ctx, key, range));
+    RAGFS_ASSIGN_OR_RETURN(S3Response response, send_get(bucket, ctx, key, range));
+    RAGFS_ASSIGN_OR_RETURN(RangeAttempt attempt, parse_range(bucket, ctx, key, range, std::move(response)));
     if (attempt.state == RangeAttempt::State::found) return std::move(attempt.content);
     if (attempt.state == RangeAttempt::State::missing) return std::nullopt;
   }
   return fail(ErrorCode::io, fmt::format("s3 GET {}: no response held the requested range of one version; retry later, "
                                          "and check that no proxy changes ranges",
                                          key));
+}
+
+// For a store without a usable conditional GET. A changed object then costs a second request.
+RangeResult compare_by_head(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+  // Only the reply to a GET tells a missing object from a missing bucket, or names the reason for a denial.
+  if (!meta || !meta->is_readable || meta->file_meta().version != range.cached_version) {
+    return download_range(bucket, ctx, key, range);
+  }
+  return Bucket::Content{.meta = *meta, .is_unchanged = true};
+}
+
+// Interprets the `response` to a conditional GET that has any other status than 304.
+RangeResult parse_changed(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range,
+                          S3Response response) {
+  if (range.is_whole()) return bucket.parse_get(std::move(response));
+  RAGFS_ASSIGN_OR_RETURN(RangeAttempt attempt, parse_range(bucket, ctx, key, range, std::move(response)));
+  if (attempt.state == RangeAttempt::State::missing) return std::nullopt;
+  if (attempt.state == RangeAttempt::State::unusable) return download_range(bucket, ctx, key, range);
+  return std::move(attempt.content);
+}
+
+RangeResult get_if_changed(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  std::atomic<bool>& lacks_condition = bucket.endpoint().features.lacks_conditional_get;
+  const std::string_view etag = etag_of_version(range.cached_version);
+  if (etag.empty() || lacks_condition) return compare_by_head(bucket, ctx, key, range);
+  S3Request request = Bucket::get_request(key, range.offset, range.size);
+  request.headers.emplace_back("if-none-match", fmt::format("\"{}\"", etag));
+  RAGFS_ASSIGN_OR_RETURN(S3Response response, bucket.send(ctx, std::move(request)));
+  const int status = response.status;
+
+  // A version also has the modification time, which HTTP allows a reply with the status 304 to omit.
+  if (const int64_t mtime_ns = parse_http_time(response.http.header("last-modified")); status == 304 && mtime_ns != 0) {
+    const uint64_t size = number_after(range.cached_version.substr(etag.size()), '-').value_or(0);
+    return Bucket::Content{.meta = {.size = size, .mtime_ns = mtime_ns, .etag = std::string(etag)},
+                           .is_unchanged = true};
+  }
+  if (status == 304 || status == 400 || status == 412 || status == 501) {
+    // Blame the condition only if the store answers without it, because an expired token also causes the status 400.
+    RangeResult compared = compare_by_head(bucket, ctx, key, range);
+    if (compared) lacks_condition = true;
+    return compared;
+  }
+  RangeResult content = parse_changed(bucket, ctx, key, range, std::move(response));
+  if (status != 416 && content && *content && (*content)->meta.etag == etag) lacks_condition = true;
+  return content;
+}
+
+}  // namespace
+
+RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  if (range.cached_version.empty()) return download_range(bucket, ctx, key, range);
+  return get_if_changed(bucket, ctx, key, range);
 }
 
 }  // namespace ragfs::s3
