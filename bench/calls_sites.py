@@ -87,7 +87,7 @@ def _open(module: Path, home: Path, repeats: int, timing: ctypes.c_bool) -> None
     os.environ["RAGFS_CONFIG"] = str(home / "ragfs.yaml") if (home / "ragfs.yaml").exists() else ""
     sys.path.insert(0, str(module))
     ragfs_python = importlib.import_module("ragfs_python")
-    assert Path(str(ragfs_python.__file__)).parent.samefile(module), ragfs_python.__file__
+    assert Path(str(ragfs_python.__file__)).resolve().is_relative_to(Path(module).resolve()), ragfs_python.__file__
     agfs_utils = importlib.import_module("openviking.utils.agfs_utils")
     config = importlib.import_module("openviking_cli.utils.config").get_openviking_config()
     binding, _ = agfs_utils.build_runtime_ragfs_binding_config(config)

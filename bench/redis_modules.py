@@ -84,7 +84,7 @@ def run(module: Path, port: str, near_bytes: int | None) -> float:
 def main(port: str, rounds: int) -> None:
     ours = ROOT / "build" / "release" / "python"
     variants = {}
-    if any(ours.glob("ragfs_python*.so")):
+    if any(ours.glob("ragfs_python/_native*.so")):
         variants["module_hit_us"] = (ours, 0)
         variants["module_near_hit_us"] = (ours, None)
     try:

@@ -15,9 +15,10 @@ if(NOT Python_FOUND OR NOT pybind11_FOUND)
 endif()
 
 set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)  # pybind11 would turn it on
-pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
-                    bind_locks.cc bind_mounts.cc bind_privacy.cc bind_tree.cc convert.cc module.cc version_check.cc)
-ragfs_embed_text(ragfs_python python/version_check.py python/version_check.h ragfs::python::version_check_source)
+pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_borrowing.cc bind_files.cc bind_git.cc
+                    bind_listings.cc bind_locks.cc bind_mounts.cc bind_privacy.cc bind_tree.cc convert.cc module.cc)
+set_target_properties(ragfs_python PROPERTIES OUTPUT_NAME _native
+                      LIBRARY_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/ragfs_python)
 # The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
 ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)
 target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openviking_privacy)
@@ -25,17 +26,21 @@ target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openvik
 target_link_options(ragfs_python PRIVATE -Wl,--exclude-libs,ALL)
 ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
-# The package ragfs_asyncio is copied next to the module, so that both can be imported from the build directory.
-foreach(file __init__.py _inline.py _queues.py openviking.py py.typed)
-  configure_file(ragfs_asyncio/${file} ragfs_asyncio/${file} COPYONLY)
-  install(FILES ragfs_asyncio/${file} DESTINATION ragfs_asyncio COMPONENT python EXCLUDE_FROM_ALL)
+# The packages are copied next to the extension, so that they can be imported from the build directory.
+foreach(package ragfs_python ragfs_asyncio ragfs_fsspec)
+  file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
+       ${package}/*.py ${package}/*.pyi ${package}/py.typed)
+  foreach(file ${files})
+    if(file MATCHES "/_version.py$")
+      configure_file(${file} ${file} @ONLY)
+    else()
+      configure_file(${file} ${file} COPYONLY)
+    endif()
+    install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${file} DESTINATION ${package} COMPONENT python EXCLUDE_FROM_ALL)
+  endforeach()
 endforeach()
 
-# So is ragfs_fsspec. In the build directory, this metadata stands in for the entry points of the wheel.
-foreach(file __init__.py _bulk.py _file_system.py _files.py _trees.py py.typed upath.py)
-  configure_file(ragfs_fsspec/${file} ragfs_fsspec/${file} COPYONLY)
-  install(FILES ragfs_fsspec/${file} DESTINATION ragfs_fsspec COMPONENT python EXCLUDE_FROM_ALL)
-endforeach()
+# In the build directory, this metadata stands in for the entry points of the wheel.
 file(CONFIGURE OUTPUT ragfs_fsspec.dist-info/METADATA CONTENT "Name: ragfs-fsspec\nVersion: ${PROJECT_VERSION}\n")
 file(CONFIGURE OUTPUT ragfs_fsspec.dist-info/entry_points.txt CONTENT [=[
 [fsspec.specs]
@@ -45,7 +50,7 @@ ragfs = ragfs_fsspec.upath:RagfsPath
 ]=])
 
 # The wheel (pyproject.toml).
-install(TARGETS ragfs_python LIBRARY DESTINATION . COMPONENT python EXCLUDE_FROM_ALL)
+install(TARGETS ragfs_python LIBRARY DESTINATION ragfs_python COMPONENT python EXCLUDE_FROM_ALL)
 if(RAGFS_WHEEL)
   add_dependencies(ragfs_python ragfs ragfs-engine-host)
   install(PROGRAMS $<TARGET_FILE:ragfs> DESTINATION ${SKBUILD_SCRIPTS_DIR} COMPONENT python EXCLUDE_FROM_ALL)

@@ -17,16 +17,8 @@ namespace {
 
 using py::arg;
 
-// Writes an informational line to OpenViking's log, even at its default level WARNING. Does nothing if the application
-// has no log handler.
 void announce(const std::string& line) {
-  const py::object logging = import_module("logging");
-  const py::object logger = call_python(logging.attr("getLogger"), "openviking.ragfs_python");
-  if (!py::bool_(call_python(logger.attr("hasHandlers")))) return;
-  if (!py::bool_(call_python(logger.attr("isEnabledFor"), logging.attr("WARNING")))) return;
-  const py::object record = call_python(logger.attr("makeRecord"), logger.attr("name"), logging.attr("INFO"), "", 0,
-                                        escape_controls(line), py::tuple(), py::none());
-  call_python(logger.attr("handle"), record);
+  call_python(import_module("ragfs_python._host").attr("announce"), escape_controls(line));
 }
 
 // An operation and its name in upstream's statistics.

@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 #include "openviking/client/error_text.h"
 #include "python/gil.h"
+#include "python/lock_deadline.h"
 #include "ragfs/base/terminal_text.h"
 
 namespace ragfs::python {
@@ -170,7 +171,8 @@ std::vector<std::string> texts_of(py::handle object, const char* argument) {
 
 void warn_ignored(std::string_view argument) {
   const std::string text = fmt::format("ragfs_python: {} has no effect and is ignored", escape_controls(argument));
-  if (PyErr_WarnEx(PyExc_RuntimeWarning, text.c_str(), 1) != 0) throw py::error_already_set();
+  // The first frame is the package's typed method, and the second is its caller.
+  if (PyErr_WarnEx(PyExc_RuntimeWarning, text.c_str(), 2) != 0) throw py::error_already_set();
 }
 
 Context context_of(py::handle ctx) {
@@ -182,6 +184,10 @@ Context context_of(py::handle ctx) {
   std::string ignored;
   for (Py_ssize_t at = 0; PyDict_Next(ctx.ptr(), &at, &key, &item) != 0;) {
     const std::string_view name = text_of(key, "ctx");
+    if (name == "_lock_deadline" && py::isinstance<LockDeadline>(item)) {
+      out.locks.path_expiry = &py::cast<const LockDeadline&>(item).expiry();
+      continue;
+    }
     const std::string_view text = text_of(item, "ctx");
     if (name == "account_id") {
       out.account = text;

@@ -1,4 +1,4 @@
-// The module ragfs_python: a drop-in replacement for OpenViking's module of that name (docs/guides/openviking.md).
+// The extension ragfs_python._native: files, the cache, backups and path locks. The package around it routes the calls.
 #include <fmt/format.h>
 #include <pybind11/pybind11.h>
 #include <string.h>
@@ -11,9 +11,8 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
 #include "python/bind.h"
+#include "python/bind_borrowing.h"
 #include "python/bind_tree.h"
-#include "python/version_check.h"
-#include "ragfs/build_config.h"
 
 namespace ragfs::python {
 namespace {
@@ -42,24 +41,6 @@ nlohmann::json read_git_section(const std::string& path) {
   return config_of(section);
 }
 
-// Installs the adapter that makes OpenViking answer cache hits on its event loop, unless the environment forbids it.
-void set_up_inline_hits(bool has_cache) {
-  const char* const variable = std::getenv("RAGFS_INLINE_HITS");
-  const std::string value = variable == nullptr ? "" : variable;
-  if (value == "0") return;
-  if (value == "1") {
-    call_python(import_module("ragfs_asyncio.openviking").attr("_install_on_request"), has_cache);
-    return;
-  }
-  if (!value.empty())
-    throw_verbatim({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
-  // Another program must not import OpenViking only because it is installed.
-  if (!has_cache || !is_called_by_openviking()) return;
-  // The module's file also works alone, without the rest of the wheel.
-  if (call_python(import_module("importlib.util").attr("find_spec"), "ragfs_asyncio").is_none()) return;
-  call_python(import_module("ragfs_asyncio.openviking").attr("_install_by_default"));
-}
-
 // Mooncake's package is installed next to this module, and a service's PATH rarely names that environment.
 void default_to_own_interpreter(CacheConfig& cache) {
   MooncakeSection& mooncake = cache.mooncake;
@@ -70,8 +51,8 @@ void default_to_own_interpreter(CacheConfig& cache) {
   mooncake.python = optional_text(executable, "sys.executable").value_or("");
 }
 
-std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
-  check_openviking_version(import_module("ragfs_python"), /*importing=*/false);
+std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path,
+                                         std::vector<int> openviking_release, bool borrows_locks) {
   const std::string path = optional_text(config_path, "config_path").value_or("");
   const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
   nlohmann::json sections;
@@ -89,8 +70,8 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
-  // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
-  set_up_inline_hits(options.cache_enabled);
+  options.openviking_release = std::move(openviking_release);
+  options.borrows_locks = borrows_locks;
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw_verbatim(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(bound);
@@ -100,29 +81,20 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
 }  // namespace
 }  // namespace ragfs::python
 
-PYBIND11_MODULE(ragfs_python, module) {
+PYBIND11_MODULE(_native, module) {
   namespace py = pybind11;
   namespace rp = ragfs::python;
-  module.doc() = "RAGFS in C++, with the interface of OpenViking's ragfs_python.";
-  module.attr("__ragfs_version__") = RAGFS_VERSION;  // distinguishes this module from upstream's
-  rp::ClientClass type(module, "RAGFSBindingClient");
+  rp::ClientClass type(module, "Client");
   type.def(py::init(&rp::make_client), py::arg("config_path") = py::none(), py::arg("config") = py::none(),
-           py::arg("git_config_path") = py::none());
-  // Use upstream's type name, so that Python's messages, such as that of an AttributeError, match upstream's. The
-  // alternative, a __getattr__ that formats the message, would slow down every method call.
-  reinterpret_cast<PyTypeObject*>(type.ptr())->tp_name = "builtins.RAGFSBindingClient";
-  type.attr("__module__") = "builtins";
+           py::arg("git_config_path") = py::none(), py::kw_only(), py::arg("openviking_release") = py::tuple(),
+           py::arg("borrows_locks") = false);
   rp::bind_files(type);
   rp::bind_mounts(type);
   rp::bind_locks(type);
+  rp::bind_borrowing(module, type);
   rp::bind_privacy(module);
   rp::bind_tree(module);
   module.def("reopen_tracing_file",
              [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
-  module.attr("__all__") =
-      py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   py::module_::import("atexit").attr("register")(py::cpp_function(&rp::prepare_clients_for_exit));
-  // If this throws, each later import also raises ImportError, because pybind11 registers a class only once. The extra
-  // reference keeps the classes registered.
-  rp::check_openviking_version(module.inc_ref(), /*importing=*/true);
 }

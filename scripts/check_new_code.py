@@ -6,6 +6,7 @@ debug build, which must be configured but need not be compiled.
 """
 
 import argparse
+import itertools
 import json
 import os
 import re
@@ -100,12 +101,11 @@ def clang_tidy(root: Path, names: list[str]) -> str:
 def mypy(root: Path, names: list[str]) -> str:
     """Returns the findings in the files, but not those in the modules that they import."""
     options = ["--strict", "--follow-imports=silent", f"--cache-dir={BUILD / 'mypy'}"]
-    with tempfile.TemporaryDirectory() as stubs:
-        Path(stubs, "ragfs_python.pyi").symlink_to(ROOT / "python/stubs/ragfs_python-stubs/__init__.pyi")
-        search_path = ":".join([stubs, *(str(ROOT / folder) for folder in PYTHON_PATH)])
-        command = ["env", f"MYPYPATH={search_path}", str(ROOT / "build/venv/bin/mypy"), *options]
-        # Each file has its own run, because mypy refuses two files with the same module name.
-        runs = [execute([*command, name], root) for name in names]
+    search_path = ":".join(str(ROOT / folder) for folder in PYTHON_PATH)
+    command = ["env", f"MYPYPATH={search_path}", str(ROOT / "build/venv/bin/mypy"), *options]
+    # Each directory has its own run, because mypy refuses two files with the same module name.
+    by_directory = itertools.groupby(sorted(names, key=os.path.split), os.path.dirname)
+    runs = [execute([*command, *group], root) for _, group in by_directory]
     return "".join(f"{done.stdout}{done.stderr}mypy failed\n" for done in runs if done.returncode != 0)
 
 

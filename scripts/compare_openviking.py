@@ -6,15 +6,14 @@ Downloads both wheels with pip, and loads their modules in child processes.
 
 import argparse
 import difflib
+import re
 import subprocess
 import sys
 import tempfile
 import zipfile
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "python"))
-from version_check import SUPPORTED_VERSIONS, interface_of
-
+PLAN = Path(__file__).resolve().parents[1] / "python/ragfs_python/_plan.py"
 # These show changes that signatures do not, such as new keys of a dict.
 CALLERS = (
     "openviking/pyagfs/*.py",
@@ -23,12 +22,25 @@ CALLERS = (
     "openviking_cli/utils/config/agfs_config.py",
     "openviking_cli/utils/config/git_config.py",
 )
-# The module imports its exceptions from OpenViking, whose dependencies are not installed.
-STUBS = """
-import sys, types
+# Prints the signatures in a module. It imports its exceptions from OpenViking, whose dependencies are not installed.
+DESCRIBE = """
+import importlib.util, inspect, sys, types
 stub = types.ModuleType("openviking")
 stub.__getattr__ = lambda name: Exception
 sys.modules.update({"openviking" + name: stub for name in ("", ".pyagfs", ".storage", ".storage.errors")})
+spec = importlib.util.spec_from_file_location("ragfs_python", sys.argv[1])
+module = importlib.util.module_from_spec(spec)
+spec.loader.exec_module(module)
+def describe(owner, prefix=""):
+    for name, value in vars(owner).items():
+        if not name.startswith("_"):
+            try:
+                print(f"{prefix}{name}{inspect.signature(value)}")
+            except (TypeError, ValueError):
+                print(prefix + name)
+            if owner is module and inspect.isclass(value):
+                describe(value, name + ".")
+describe(module)
 """
 
 
@@ -61,7 +73,9 @@ def describe(release: str) -> dict[str, list[str]]:
         module = next(package.glob("openviking/lib/ragfs_python*.so"), None)
         if module is None:
             sys.exit(f"OpenViking {release} has no module in openviking/lib")
-        members = sorted(name + (signature or "") for name, signature in interface_of(str(module), STUBS).items())
+        members = sorted(
+            subprocess.check_output([sys.executable, "-I", "-c", DESCRIBE, module], text=True).splitlines()
+        )
         files = sorted(file for pattern in CALLERS for file in package.glob(pattern))
         return {
             "ragfs_python": members,
@@ -72,7 +86,8 @@ def describe(release: str) -> dict[str, list[str]]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("release", help="a version, or the directory of an unpacked wheel")
-    parser.add_argument("--since", default=SUPPORTED_VERSIONS[-1], help="the older release (default: %(default)s)")
+    newest_tested = re.findall(r'TESTED_VERSIONS = .*"([^"]+)"', PLAN.read_text())[0]
+    parser.add_argument("--since", default=newest_tested, help="the older release (default: %(default)s)")
     options = parser.parse_args()
     old, new = describe(options.since), describe(options.release)
     if old == new:

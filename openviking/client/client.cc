@@ -40,6 +40,11 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   Config config = options.config;
   config.mounts.clear();
   config.pathlock = options.pathlock;
+  if (options.borrows_locks) {
+    config.pathlock.provider = "memory";
+    // Two mutations under one borrowed lock set do not conflict, so the second one waits for the first.
+    config.pathlock.lock_timeout_secs = config.pathlock.lock_expire_secs;
+  }
   auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr,
                                    module_log());
   if (!instance) return provider_init_error(instance.error().text());

@@ -38,7 +38,11 @@ struct Options {
   bool is_openviking = false;  // the caller is OpenViking, and not a script
   // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
   bool may_have_replicas = false;
-  bool has_openviking_cache = false;    // ov.conf has `cachefs.backend: cache`
+  bool has_openviking_cache = false;  // ov.conf has `cachefs.backend: cache`
+  // The release of OpenViking whose rules the path locks follow, such as {0, 6, 0}. Empty for another program.
+  std::vector<int> openviking_release;
+  // OpenViking's bundled module manages the locks of `pathlock`. The client's own are then private to this process.
+  bool borrows_locks = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
   GitOptions git;
   std::vector<std::string> warnings;  // about options that have no effect

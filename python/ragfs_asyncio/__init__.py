@@ -10,8 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ragfs_python import RAGFSBindingClient
-
-from ._inline import run_method
+from ragfs_python._inline import run_method
 
 __all__ = ["AsyncClient"]
 
@@ -66,6 +65,7 @@ class AsyncClient:
     list_with_abstracts = _method(RAGFSBindingClient.list_with_abstracts)
     write_context = _method(RAGFSBindingClient.write_context)
     write = _method(RAGFSBindingClient.write)
+    append = _method(RAGFSBindingClient.append)
     create = _method(RAGFSBindingClient.create)
     touch = _method(RAGFSBindingClient.touch)
     mkdir = _method(RAGFSBindingClient.mkdir)
@@ -76,6 +76,7 @@ class AsyncClient:
     copy_within_mount = _method(RAGFSBindingClient.copy_within_mount)
     chmod = _method(RAGFSBindingClient.chmod)
     grep = _method(RAGFSBindingClient.grep)
+    grep_files = _method(RAGFSBindingClient.grep_files)
     tree_directory = _method(RAGFSBindingClient.tree_directory)
     glob_directory = _method(RAGFSBindingClient.glob_directory)
     mount = _method(RAGFSBindingClient.mount)
@@ -106,6 +107,8 @@ class AsyncClient:
     pathlock_to_handoff = _method(RAGFSBindingClient.pathlock_to_handoff)
     pathlock_handoff = _method(RAGFSBindingClient.pathlock_handoff)
     pathlock_adopt = _method(RAGFSBindingClient.pathlock_adopt, _acquire)
+    pathlock_abandon = _method(RAGFSBindingClient.pathlock_abandon)
+    pathlock_handle_mode = _method(RAGFSBindingClient.pathlock_handle_mode)
     pathlock_is_locked = _method(RAGFSBindingClient.pathlock_is_locked)
     pathlock_observe = _method(RAGFSBindingClient.pathlock_observe)
     git_commit = _method(RAGFSBindingClient.git_commit)

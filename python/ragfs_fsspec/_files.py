@@ -18,7 +18,7 @@ from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.transaction import Transaction
-from ragfs_python import _Tree
+from ragfs_python._native import _Tree
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer

@@ -12,7 +12,7 @@ import warnings
 import weakref
 from typing import Any, NamedTuple
 
-from ragfs_python import _Tree
+from ragfs_python._native import _Tree
 
 
 class TreeOptions(NamedTuple):

@@ -273,7 +273,7 @@ Result<void> Instance::acquire_writer_locks(PathView path, Deadline deadline) co
   return {};
 }
 
-CacheRefresh Instance::refresh_of(const std::vector<LockRequest>& requests) {
+CacheRefresh Instance::refresh_of(const std::vector<LockRequest>& requests) const {
   std::vector<Path> paths;
   for (const LockRequest& request : requests) {
     if (auto path = Path::parse(request.path); path && caching_) paths.push_back(*std::move(path));

@@ -106,6 +106,8 @@ class Instance {
   // Makes this process the only writer of `path` and the mounts below it, if the path locks need that. Each mutation
   // does so itself; this is for work that reads first. Errors: those of SoleWriterLock::acquire().
   Result<void> acquire_writer_locks(PathView path, Deadline deadline) const;
+  // The steps that revalidate the cached objects which the previous holder of these locks may have changed.
+  CacheRefresh refresh_of(const std::vector<LockRequest>& requests) const;
 
   // --- The steps of open() and mount(), for the Python module, which has its own validation and error messages ---
 
@@ -157,8 +159,6 @@ class Instance {
   Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   // The steps after open_mount(). Errors and warnings start with `subject`.
   Result<void> attach(OpenedMount& mount, const std::string& subject);
-  // The steps that revalidate the cached objects which the previous holder of these locks may have changed.
-  CacheRefresh refresh_of(const std::vector<LockRequest>& requests);
   void add_warnings(const std::vector<std::string>& warnings);
 
   const Config config_;

@@ -30,7 +30,7 @@ FEATURES = {
     "OpenViking on a local disk": r"upstream\.real_server\..*localfs.* wheel",
     "several OpenViking servers": r"upstream\.several_servers\.",
     "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
-    "queued jobs start at once": r"upstream\.queue_waits\.",
+    "borrowing from OpenViking's module": r"python\.borrowing\.",
     "inline hits": r"upstream\.inline_hits\..* wheel",
     "a mount of S3, in the release build": r"fuse\.semantics\..*\.s3\.release ",
     "a mount under faults, in the release build": r"fuse\.failures\..*\.release ",

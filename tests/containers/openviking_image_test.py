@@ -110,7 +110,7 @@ def test_two_replicas_on_one_bucket(image, podman, tmp_path):
             compose("up", "--wait", "--pull=never")
         for replica, container in zip(replicas, containers):
             [module] = loaded_modules(podman.state(container)["Pid"])
-            assert module.name.startswith("ragfs_python.cpython-313-")
+            assert module.name.startswith("_native.cpython-313-")
             assert Api(replica.port).request("GET", "sessions")[0] == 401
 
         with Chat(replicas) as chat:

@@ -1,7 +1,12 @@
-"""Installs the complete, pinned OpenViking and its tests into build/, and adds our module to private environments."""
+"""Installs the complete, pinned OpenViking and its tests into build/, and adds our module to private environments.
+
+The variable RAGFS_TEST_OPENVIKING names an existing virtual environment with any version of OpenViking, which is then
+used instead. It must have the Python that runs the tests. OpenViking's own tests are read from its folder `source`.
+"""
 
 import hashlib
 import os
+import re
 import shutil
 import sys
 import sysconfig
@@ -12,8 +17,9 @@ from pathlib import Path
 
 from harness.support import BUILD, ROOT, build_lock, build_package, run
 
-VERSION = "0.5.2"
+PINNED_VERSION = "0.5.2"
 SOURCE_SHA256 = "64d04c075ae13fade4680667a14c93f5cedd732b260bc2e228b216cc6f6a28f5"
+EXTENSION = "_native*.so"
 REQUIREMENTS = ROOT / "tests/upstream/requirements.txt"
 
 
@@ -21,8 +27,20 @@ def site_packages(environment: Path) -> Path:
     return Path(sysconfig.get_path("platlib", "venv", {"platbase": environment}))
 
 
+def _version_in(environment: Path) -> str:
+    (metadata,) = site_packages(environment).glob("openviking-*.dist-info")
+    return metadata.name.removeprefix("openviking-").removesuffix(".dist-info")
+
+
+EXISTING = Path(os.environ["RAGFS_TEST_OPENVIKING"]).absolute() if os.environ.get("RAGFS_TEST_OPENVIKING") else None
+VERSION = _version_in(EXISTING) if EXISTING else PINNED_VERSION
+RELEASE = tuple(int(number) for number in re.findall(r"\d+", VERSION)[:3])
+
+
 def shared_environment() -> Path:
     """The virtual environment with OpenViking. The first call installs it. Tests must not change it."""
+    if EXISTING:
+        return EXISTING
     folder = ROOT / "build" / "openviking-venv"
     marker = folder / "requirements.sha256"  # written last, so an interrupted installation starts over
     digest = hashlib.sha256(sysconfig.get_python_version().encode() + REQUIREMENTS.read_bytes()).hexdigest()
@@ -53,6 +71,8 @@ def shared_environment() -> Path:
 
 def upstream_tests() -> Path:
     """A directory with tests/ and pyproject.toml of OpenViking's source distribution. The first call downloads it."""
+    if EXISTING:
+        return EXISTING / "source"
     folder = ROOT / "build" / f"openviking-tests-{VERSION}"
     python = shared_environment() / "bin" / "python3"
     with build_lock(folder.name), tempfile.TemporaryDirectory(dir=folder.parent) as staging:
@@ -87,9 +107,10 @@ def upstream_tests() -> Path:
 
 
 def loaded_modules(pid: int) -> set[Path]:
-    """The files of the ragfs_python modules that the process has mapped."""
+    """Our extension if the process has mapped it, because it borrows from the bundled module. Otherwise, that one."""
     files = {Path(line.split(maxsplit=5)[-1]) for line in Path(f"/proc/{pid}/maps").read_text().splitlines()}
-    return {file for file in files if file.name.startswith("ragfs_python")}
+    ours = {file for file in files if file.match(f"ragfs_python/{EXTENSION}")}
+    return ours or {file for file in files if file.name.startswith("ragfs_python")}
 
 
 class Environment:
@@ -110,13 +131,13 @@ class Environment:
         packages = site_packages(self.folder)
         with build_lock("openviking-install"):  # CMake writes a manifest into the build directory
             run(["cmake", "--install", BUILD, "--component", "python", "--prefix", packages])
-        self.module = next(packages.glob("ragfs_python*.so")).resolve()
+        self.module = next(packages.glob(f"ragfs_python/{EXTENSION}")).resolve()
 
     def install_wheel(self) -> None:
         """Installs the release wheel with pip. The test needs the marker `wheel`."""
         wheel = build_package("wheel", self.folder)
         run([self.python, "-I", "-m", "pip", "--disable-pip-version-check", "install", "--no-index", wheel])
-        self.module = next(site_packages(self.folder).glob("ragfs_python*.so")).resolve()
+        self.module = next(site_packages(self.folder).glob(f"ragfs_python/{EXTENSION}")).resolve()
 
     def expose_bundled_module(self) -> None:
         """Makes `import ragfs_python` find upstream's module. Some of upstream's tests import it by that name."""

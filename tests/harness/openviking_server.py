@@ -183,6 +183,7 @@ class Server(Api):
             )
         poll(self._is_ready, "the server to start")
         assert loaded_modules(self._pid()) == {self.environment.module}
+        assert "cannot serve OpenViking" not in self.log()
 
     def stop(self) -> None:
         """Shuts the server down, as a service manager does."""

@@ -11,14 +11,21 @@ Serialization Network Internal Plugin""".split()
 GIT_ERRORS = ["GitConcurrentCommitError", "GitRestoreWritebackPartialError"]
 
 
-def install() -> None:
-    """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package."""
+def install(package: Path | str | None = None) -> None:
+    """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package.
+
+    With `package`, the result of upstream.package(), our module also finds the bundled module to borrow from.
+    """
     modules = {
         name: types.ModuleType(name)
         for name in ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")
     }
     pyagfs, errors = modules["openviking.pyagfs"], modules["openviking.storage.errors"]
     errors.LockAcquisitionError = type("LockAcquisitionError", (Exception,), {})
+    errors.HandoffRecoveryRequired = type("HandoffRecoveryRequired", (errors.LockAcquisitionError,), {})
+    if package:
+        modules["openviking"].__path__ = [f"{package}/openviking"]
+        pyagfs.__path__ = [f"{package}/openviking/pyagfs"]
     base = type("AGFSClientError", (Exception,), {})
     pyagfs.AGFSClientError = base
     for name in [f"AGFS{kind}Error" for kind in AGFS_ERRORS] + GIT_ERRORS:

@@ -12,6 +12,7 @@ import types
 import zipfile
 from pathlib import Path
 
+from harness.openviking_environment import EXISTING, site_packages
 from harness.support import ROOT, build_lock, installed_tool, run
 
 VERSION = "0.5.2"
@@ -19,8 +20,14 @@ LIBRARY = "openviking/lib"
 PARTS = ("openviking/", "openviking_cli/", "openviking.libs/")  # the last holds the module's bundled libraries
 
 
-def package(version: str = VERSION) -> Path:
-    """A directory to import openviking from. The first call downloads the wheel."""
+def package(version: str | None = None) -> Path:
+    """A directory to import openviking from. The first call downloads the wheel.
+
+    Without a version, it is the environment that RAGFS_TEST_OPENVIKING names, or else VERSION.
+    """
+    if EXISTING and not version:
+        return site_packages(EXISTING)
+    version = version or VERSION
     folder = ROOT / "build" / f"openviking-{version}"
     with build_lock(folder.name):
         if not (folder / "openviking_cli").exists():

@@ -129,7 +129,7 @@ def check_minimal_module(installed, site):
     assert "RAGFS_WITH_REDIS" in python(cache={"runtime_enabled": True}, pathlock={"provider": "cache"})
     assert "RAGFS_WITH_SERVER" in python(ragfs_config=installed.config(python={"metrics_listen": "127.0.0.1:0"}))
     assert "RAGFS_WITH_GIT" in python(git={"enabled": True, "local": {"base_dir": str(installed.folder)}})
-    for method in re.findall(r"def (git_\w+)", (ROOT / "python/stubs/ragfs_python-stubs/__init__.pyi").read_text()):
+    for method in re.findall(r"def (git_\w+)", (ROOT / "python/ragfs_python/_native.pyi").read_text()):
         assert "RAGFS_WITH_GIT" in python(f"client.{method}(account='a')")
 
 

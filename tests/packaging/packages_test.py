@@ -129,9 +129,9 @@ def test_wheel_needs_nothing_but_python(tmp_path):
     system.sh(f"python3 -m venv venv; . venv/bin/activate; export PIP_NO_INDEX=1; {install}; mkdir files", "me")
     system.sh(f"venv/bin/python3 -c {shlex.quote(USE_MODULE)}", "me")
     assert system.sh("venv/bin/ragfs --root files cat /note.md", "me") == "hello"
-    system.sh("cd venv/lib/python3*/site-packages; ls ragfs_python-stubs/__init__.pyi ragfs_asyncio/py.typed", "me")
+    system.sh("cd venv/lib/python3*/site-packages; ls ragfs_python/py.typed ragfs_asyncio/py.typed", "me")
     # Python brings libraries such as OpenSSL and SQLite, so success alone does not show that these are in the wheel.
-    libraries = system.sh("ldd venv/lib/python3*/site-packages/ragfs_python*.so", "me")
+    libraries = system.sh("ldd venv/lib/python3*/site-packages/ragfs_python/_native*.so", "me")
     external = set(re.findall(r"(lib[\w+]+)\S* => /(?:usr/)?lib", libraries))
     assert {"libc"} <= external <= {"libc", "libgcc_s", "libm", "libresolv", "libstdc++", "libz"}
 

@@ -44,32 +44,33 @@ import openviking, ragfs_python
 from openviking.pyagfs import AsyncAGFSClient
 openviking.__version__, original, messages = sys.argv[1], AsyncAGFSClient.run, []
 logging.getLogger("openviking.ragfs_python").addFilter(lambda record: messages.append(record.getMessage()))
+logging.basicConfig()
 try:
     for _ in range(2):
         exec("Client(config={'service_name': 't'}).close()",
              {"__name__": sys.argv[2], "Client": ragfs_python.RAGFSBindingClient})
 except RuntimeError as error:
     messages.append(str(error))
-print(json.dumps([AsyncAGFSClient.run is not original, messages]))
+print(json.dumps([AsyncAGFSClient.run is not original, [text for text in messages if "borrowed=" not in text]]))
 """
 
 
 @pytest.mark.integration
-def test_adapter_patches_only_a_known_version():
+def test_adapter_is_on_for_every_accepted_version():
     def start(
         value: str, version: str = "0.5.2", config: dict | None = None, caller: str = "__main__"
     ) -> tuple[bool, list]:
         env = {**worker_env(config=config), "RAGFS_INLINE_HITS": value}
-        env["PYTHONPATH"] += f":{upstream.package()}"
+        env["PYTHONPATH"] += f":{upstream.package(upstream.VERSION)}"
         command = [installed_tool("venv/bin/python3"), "-c", ADAPTER, version, caller]
         return tuple(json.loads(run(command, env=env, cwd=SCRIPTS)))
 
     server = "openviking.utils"
     assert start("1") == start("", caller=server) == (True, ["inline_hits=on openviking=0.5.2"])
     assert start("") == start("0", caller=server) == (False, [])
-    assert start("", version="0.5.1", caller=server) == start("", config=NO_CACHE, caller=server) == (False, [])
+    assert start("", version="0.5.2.1", caller=server) == (True, ["inline_hits=on openviking=0.5.2.1"])
+    assert start("", config=NO_CACHE, caller=server) == (False, [])
     for (patched, messages), text in [
-        (start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
         (start("1", config=NO_CACHE), "without a cache"),
         (start("yes"), "must be 0 or 1"),
     ]:

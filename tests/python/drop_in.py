@@ -25,6 +25,7 @@ client = create_agfs_client(build_runtime_ragfs_binding_config(get_openviking_co
 print("found", client.read("/local/a/f").decode())
 client.write("/local/a/f", sys.argv[1].encode())
 assert client.read("/local/a/f") == sys.argv[1].encode()
+exec(sys.argv[2] if sys.argv[2:] else "")
 client.close()
 """
 
@@ -49,8 +50,10 @@ class Installation:
         self.conf.write_text(json.dumps({"storage": storage, **sections}))
 
     def install(self) -> Path:
-        self.module = Path(shutil.copy(next(OURS.glob("ragfs_python*.so")), self.packages))
-        return self.module
+        """Returns the directory of the package ragfs_python."""
+        for name in ("ragfs_asyncio", "ragfs_python"):
+            shutil.copytree(OURS / name, self.packages / name, dirs_exist_ok=True)
+        return self.packages / "ragfs_python"
 
     def serve(self, new_content: str) -> str:
         return run(

@@ -3,6 +3,8 @@
 The files are copied to where the wheel puts them. wheel_test.py does the same with pip and the real server.
 """
 
+import shutil
+
 import pytest
 
 from drop_in import CONFIG, Installation
@@ -31,7 +33,7 @@ def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, 
     assert line.endswith("mount=/local backend=localfs provider=redis consistency=host")
     assert "found one" in output
 
-    module.unlink()
+    shutil.rmtree(module)
     assert installation.serve("three") == "found two\n"
     installation.install()
     installation.configure({"cachefs": {"backend": "cache"}}, cache=cache, server={"workers": 2})
@@ -47,7 +49,7 @@ def test_doctor_names_the_module(installation):
         assert "storage: not checked, because OpenViking will create" in output
     assert not (installation.folder / "data").exists()
     assert "module: warning: unknown" in installation.doctor(program=PROGRAM, PATH="/nonexistent")
-    module.write_bytes(b"not a library")
+    next(module.glob("_native*.so")).write_bytes(b"not a library")
     assert "FAIL  module: " in installation.doctor(CONFIG)
 
 

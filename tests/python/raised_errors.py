@@ -1,6 +1,7 @@
 """The file methods raise their errors without a C++ exception. Each error must still behave like any other."""
 
 import gc
+import inspect
 import sys
 import weakref
 
@@ -27,7 +28,7 @@ client.mkdir("/local/d")
 assert client.ls("/local/d") == []  # the cached listing lets the variants for event loops fail too
 for name in "read cat stat ls tree_directory rm _try_read _try_stat _try_ls _try_tree_directory".split():
     method = getattr(client, name)
-    assert method.__name__ == name and "path" in method.__doc__
+    assert method.__name__ == name and "path" in inspect.signature(method).parameters
     try:
         raise KeyError("outer")
     except KeyError as outer:

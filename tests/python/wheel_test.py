@@ -70,7 +70,7 @@ def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tm
         environment.install_wheel()
         (server.folder / "ov.conf").write_text(json.dumps(server.settings))  # for doctor, before the first start
         doctor = [programs / "ragfs", "doctor", "--config", server.folder / "ov.conf"]
-        assert re.search(rf"will load RAGFS \S+ from {re.escape(str(environment.module))}\n", run(doctor))
+        assert re.search(rf"will load RAGFS \S+ from {re.escape(str(environment.module.parent))}/", run(doctor))
         assert run([programs / "ragfs", "monitoring", "alerts"]) == (ROOT / "deploy/alerts.yml").read_text()
         assert json.loads(run([programs / "ragfs", "monitoring", "dashboard"]))["panels"]
         server.start()
@@ -118,7 +118,7 @@ def libraries_of(module: Path) -> list[Path]:
 @pytest.mark.integration
 def test_module_needs_no_symbols_newer_than_ubuntu_22_04():
     seen = set()
-    for library in libraries_of(next(OURS.glob("ragfs_python*.so"))):
+    for library in libraries_of(next(OURS.glob("ragfs_python/_native*.so"))):
         for name, text in re.findall(r"\*UND\*.*\((\w+)_([\d.]+)\)", run(["objdump", "-T", library])):
             version = tuple(int(part) for part in text.split("."))
             seen.add(name)

@@ -11,13 +11,13 @@ from paired import Samples
 
 
 def test_every_method_is_timed_or_has_a_reason_not_to_be():
-    stubs = ast.parse(source.text("python/stubs/ragfs_python-stubs/__init__.pyi"))
-    classes = [node for node in stubs.body if isinstance(node, ast.ClassDef) and not node.name.startswith("_")]
+    stubs = ast.parse(source.text("python/ragfs_python/_native.pyi"))
+    classes = [node for node in stubs.body if isinstance(node, ast.ClassDef) and node.name == "Client"]
     members = [member for node in classes for member in node.body]
     methods = {node.name for node in members if isinstance(node, ast.FunctionDef) and not node.name.startswith("_")}
     exempt = set(" ".join(calls_scenarios.NOT_TIMED.values()).split())
     used = set(re.findall(r'(?:client\.|matcher\.|extractor\.|")(\w+)', source.text("bench/calls_scenarios.py")))
-    assert len(methods) > 50 and exempt <= methods
+    assert len(methods) > 40 and exempt <= methods
     assert methods - exempt - used == set()
 
 

@@ -194,9 +194,12 @@ def test_actionlint():
 
 @pytest.mark.integration
 def test_stubs_match_the_module(tmp_path):
-    (tmp_path / "ragfs_python.pyi").write_text(source.text("python/stubs/ragfs_python-stubs/__init__.pyi"))
+    (tmp_path / "ragfs_python").mkdir()
+    (tmp_path / "ragfs_python/__init__.pyi").touch()
+    (tmp_path / "ragfs_python/_native.pyi").write_text(source.text("python/ragfs_python/_native.pyi"))
+    # The stubs are in a directory of their own, so that mypy does not read the rest of the package.
     run(
-        [installed_tool("venv/bin/python3"), "-m", "mypy.stubtest", "--concise", "ragfs_python"],
+        [installed_tool("venv/bin/python3"), "-P", "-m", "mypy.stubtest", "--concise", "ragfs_python._native"],
         cwd=tmp_path,
         env={"PYTHONPATH": BUILD / "python"},
     )

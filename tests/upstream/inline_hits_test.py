@@ -5,7 +5,7 @@ import re
 import pytest
 
 from harness.fake_models import FakeModels
-from harness.openviking_environment import Environment, site_packages
+from harness.openviking_environment import VERSION, Environment, site_packages
 from harness.openviking_server import Server
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
@@ -67,5 +67,5 @@ def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
         assert server.request("GET", "content/read", uri=f"{FOLDER}/missing.md")[0] == 404
         assert thread_calls() != []
         server.stop()
-        assert server.log().count("inline_hits=on openviking=0.5.2") == 1
+        assert server.log().count(f"inline_hits=on openviking={VERSION}") == 1
         assert re.findall(r".*\bERROR\b.*", server.log()) == []

@@ -315,7 +315,8 @@ Finding check_module(const std::string& ov_conf) {
   if (!module->version_problem.empty()) return Finding::warning("module", module->version_problem);
   const std::string openviking = fmt::format("OpenViking {} ({})", module->openviking_version, module->python);
   if (!module->ragfs_version.empty()) {
-    return {"module", fmt::format("{} will load RAGFS {} from {}", openviking, module->ragfs_version, module->file)};
+    return {"module", fmt::format("{} will load RAGFS {} from {}; {}", openviking, module->ragfs_version, module->file,
+                                  module->borrowed)};
   }
   const std::string install = fmt::format("run `{}` in the source directory of RAGFS", install_command(*module));
   if (module->import_error.empty()) {

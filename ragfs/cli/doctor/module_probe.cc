@@ -24,11 +24,9 @@ constexpr std::string_view kProbeScript = R"python(
 import json, signal, sys
 signal.alarm(60)
 sys.path[:] = [folder for folder in sys.path if folder]  # the server does not import from the working directory
-import openviking.pyagfs  # first, as in the server, so that our module checks the version
+import openviking.pyagfs  # first, as in the server, so that our module knows its caller
 result, installed = {"openviking_version": openviking.__version__}, None
-if verdict := getattr(sys.modules.get("_ragfs_version_check"), "verdict", None):
-    result.update(stops=verdict[0] == "stop", version_problem=verdict[1])
-else:
+if not hasattr(sys.modules.get("ragfs_python"), "__ragfs_version__"):
     sys.modules.pop("ragfs_python", None)  # it may be the bundled module
 try:
     import ragfs_python as installed
@@ -37,6 +35,7 @@ except ImportError as error:
         result["import_error"] = str(error)
 if installed and installed.RAGFSBindingClient is openviking.pyagfs.RAGFSBindingClient:
     result.update(file=installed.__file__, ragfs_version=getattr(installed, "__ragfs_version__", ""))
+    result.update(getattr(installed, "_verdict_for_doctor", dict)())
 sys.stdout.write(f"\nragfs-probe {json.dumps(result)}\n")
 )python";
 
@@ -98,6 +97,7 @@ Result<LoadedModule> probe_openviking(const std::string& ov_conf) {
                       .ragfs_version = answer.value("ragfs_version", ""),
                       .file = answer.value("file", ""),
                       .import_error = answer.value("import_error", ""),
+                      .borrowed = answer.value("borrowed", ""),
                       .version_problem = answer.value("version_problem", ""),
                       .stops = answer.value("stops", false)};
 }

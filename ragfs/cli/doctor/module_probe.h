@@ -19,7 +19,8 @@ struct LoadedModule {
   std::string file;           // of an installed module; "" = the bundled one is used
   // Why an installed module cannot be imported. OpenViking then uses its bundled module without a message.
   std::string import_error;
-  std::string version_problem;  // what our module logs about an untested or unsupported OpenViking
+  std::string borrowed;         // the line that says what our module borrows from the bundled one
+  std::string version_problem;  // what our module logs instead if it runs slower, or not at all
   bool stops = false;           // that problem prevents the start
 };
 

@@ -1,12 +1,10 @@
-"""Type stubs for ragfs_python. The calls are described in docs/reference/python.md."""
+"""Type stubs for the extension. It may change in any release; programs use the package around it."""
 
 from collections.abc import Awaitable, Sequence
 from typing import Any, TypedDict
 
-__all__ = ("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file")
-__ragfs_version__: str
-
 _Context = dict[str, str] | None
+_Data = bytes | bytearray | memoryview | Sequence[int]
 
 class _Pybind11Type(type): ...
 
@@ -30,10 +28,31 @@ class _Mount(TypedDict):
 
 def reopen_tracing_file() -> None: ...
 
-class RAGFSBindingClient(metaclass=_Pybind11Type):
+class LockDeadline(metaclass=_Pybind11Type):
+    def __init__(self, seconds: float) -> None: ...
+    def set(self, seconds: float) -> None: ...
+
+class Client(metaclass=_Pybind11Type):
     def __init__(
-        self, config_path: str | None = None, config: dict[str, Any] | None = None, git_config_path: str | None = None
+        self,
+        config_path: str | None = None,
+        config: dict[str, Any] | None = None,
+        git_config_path: str | None = None,
+        *,
+        openviking_release: Sequence[int] = (),
+        borrows_locks: bool = False,
     ) -> None: ...
+    def _settings(self) -> dict[str, Any]: ...
+    def _normalize(self, path: str) -> str | None: ...
+    @staticmethod
+    def _is_internal(path: str) -> bool: ...
+    def _prepare_borrowed_lock(self, paths: Sequence[str]) -> None: ...
+    def _try_read(
+        self, path: str, offset: int = 0, size: int = -1, stream: bool = False, ctx: _Context = None
+    ) -> bytes | None: ...
+    def _try_stat(self, path: str, ctx: _Context = None) -> _FileInfo | None: ...
+    def _try_ls(self, path: str, ctx: _Context = None, **options: Any) -> list[_FileInfo] | None: ...
+    def _try_tree_directory(self, path: str, *args: Any, **options: Any) -> list[_TreeEntry] | None: ...
     def ls(
         self,
         path: str,

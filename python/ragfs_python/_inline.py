@@ -16,8 +16,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from ragfs_python import RAGFSBindingClient
-
 # The non-blocking variant of each method. It answers from this process's memory: it returns the result, or raises if
 # the path is known not to exist. Otherwise it returns None.
 _ATTEMPTS = {
@@ -30,6 +28,7 @@ _ATTEMPTS = {
 # These run even if they are cancelled while queued, because the lease would otherwise be renewed forever.
 _NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
 _MAX_READ_THREADS = 32  # of each event loop, started on demand; a quarter of the default s3.max_calls
+_MAX_WRITE_THREADS = 64  # likewise, for the other *_async methods, whose callers do not size the default executor
 _BUDGET = 64  # small hits between two pauses
 # A large result counts as one more hit per this many bytes or entries.
 _UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}
@@ -88,18 +87,19 @@ _thread_state = threading.local()
 
 
 def _loop_state() -> Any:
-    """Has the `pacer` and the `read_executor` of the running loop."""
+    """Has the `pacer`, the `read_executor` and the `write_executor` of the running loop."""
     loop = asyncio.get_running_loop()
     pacer = getattr(_thread_state, "pacer", None)
     if pacer is None or pacer.loop is not loop:  # also in a child of fork(), which lacks the executors' threads
         _thread_state.pacer = _Pacer(loop)
         _thread_state.read_executor = ThreadPoolExecutor(_MAX_READ_THREADS, "ragfs-read")
+        _thread_state.write_executor = ThreadPoolExecutor(_MAX_WRITE_THREADS, "ragfs-write")
     return _thread_state
 
 
 def has_inline_variant(client: object, name: str) -> bool:
     """Whether the cache may answer the method `name` of `client`. A subclass or proxy may have overridden it."""
-    return name in _ATTEMPTS and type(client) is RAGFSBindingClient
+    return name in _ATTEMPTS and "_try_read" in vars(type(client))
 
 
 async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -120,14 +120,18 @@ async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: d
     return result
 
 
-async def run_method(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+async def run_method(
+    client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any], uses_default_executor: bool = True
+) -> Any:
     """Calls the method `name` of `client`: inline if it is a memory hit, and otherwise on a thread."""
-    executor = None
+    executor = None if uses_default_executor else _loop_state().write_executor
     if has_inline_variant(client, name):
         result = await try_inline(client, name, args, kwargs)
         if result is not None:
             return result
         executor = _loop_state().read_executor
+    elif name in _NEVER_DROPPED and not uses_default_executor:
+        executor = _loop_state().read_executor  # writes that wait for the lock could occupy all of their threads
     call = functools.partial(contextvars.copy_context().run, getattr(client, name), *args, **kwargs)
     claim = threading.Lock()  # taken by whichever comes first: the thread or the cancellation
     loop = asyncio.get_running_loop()

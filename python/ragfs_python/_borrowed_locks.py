@@ -1,0 +1,264 @@
+"""Path locks that the lender manages, and the guards that our mutations need around them.
+
+The extension's own locks are then private to this process. This class takes the automatic lock of each mutation, or
+checks the caller's lock set, and tells the extension when that lock expires. OpenViking calls a lock set a lease.
+Thread safety: all methods may be called from any thread.
+"""
+
+import asyncio
+import contextlib
+import posixpath
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from . import _extension, _host
+from ._extension import Client
+from ._lender import LenderClient, Mount
+
+Request = dict[str, str]  # has the keys `path` and `kind`
+
+# The mutations that need an automatic lock. The last argument of each is the context.
+MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_mount", "write_context")
+_USABLE_SHARE = 0.8  # of lock_expire_secs; the lender gives a lease up after that time without a renewal
+_RENEWAL_SHARE = 1 / 3
+_ENDS_LEASE = ("pathlock_release", "pathlock_handoff")
+
+
+@dataclass
+class _Lease:
+    value: dict[str, Any]  # as the lender has returned it
+    renewed_s: float  # the time.monotonic() before the request that last confirmed the lease
+
+
+def _covers(held: Request, wanted: Request) -> bool:
+    if held["kind"] == "tree":
+        return f"{wanted['path']}/".startswith(held["path"].rstrip("/") + "/")
+    return held == wanted
+
+
+def _lease_error(problem: str) -> Exception:
+    return _host.error("AGFSInternalError", f"internal error: lock lease error: invalid lock request: {problem}")
+
+
+class BorrowedLocks:
+    def __init__(self, native: Client, client: LenderClient, mounts: Mapping[str, Mount], has_storage: bool) -> None:
+        """`has_storage`: the lender's `client` shares the storage, and may create directories and lock files in it."""
+        self._native, self.client, self._mounts, self._has_storage = native, client, mounts, has_storage
+        settings = native._settings()
+        self._expire_s, self._timeout_s = settings["lock_expire_secs"], settings["lock_timeout_secs"]
+        self._is_shared = settings["lock_provider"] != "memory"
+        self._leases: dict[str, _Lease] = {}  # by lease_ref; the lender holds as many
+        self._mutex = threading.Lock()
+        self._running: dict[Any, _Lease] = {}  # by the LockDeadline of each mutation in progress
+        self._is_renewing = False
+
+    def method(self, name: str) -> Callable[..., Any]:
+        """Wraps any lock method of the lender. A grant is recognized by its result, so a new method needs no code."""
+        if not self.client.has(name) and name in _BATCH_FORMS:
+            return lambda ctx, *args: self.method("pathlock_acquire_batch")(ctx, *_BATCH_FORMS[name](*args))
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            sent_s = time.monotonic()
+            result = self.client.call(name, *args, **kwargs)
+            self._forget_if_ended(name, args)
+            return self._prepare(result, sent_s) if self._is_grant(result) else result
+
+        async def finish(pending: Awaitable[Any], sent_s: float, args: tuple[Any, ...]) -> Any:
+            result = await pending
+            self._forget_if_ended(name.removesuffix("_async"), args)
+            if not self._is_grant(result):
+                return result
+            try:
+                return await asyncio.to_thread(self._prepare, result, sent_s)
+            except asyncio.CancelledError:  # nobody gets the lease, which would be renewed forever
+                asyncio.get_running_loop().run_in_executor(None, self._release, result)
+                raise
+
+        def start(*args: Any, **kwargs: Any) -> Awaitable[Any]:
+            sent_s = time.monotonic()
+            return asyncio.ensure_future(finish(self.client.method(name)(*args, **kwargs), sent_s, args))
+
+        return start if name.endswith("_async") else call
+
+    @staticmethod
+    def _is_grant(result: Any) -> bool:
+        return isinstance(result, dict) and "ownership_ref" in result
+
+    def _forget_if_ended(self, name: str, args: tuple[Any, ...]) -> None:
+        if name in _ENDS_LEASE and len(args) > 1:
+            self._leases.pop(args[1].get("lease_ref"), None)
+
+    def _release(self, lease: dict[str, Any]) -> None:
+        self._leases.pop(lease["lease_ref"], None)
+        self.client.call("pathlock_release", None, lease)
+
+    def _coverage(self, lease: dict[str, Any]) -> list[Request]:
+        covered: list[Request] = self.client.call("pathlock_to_handoff", None, lease)["covered_paths"]
+        return covered
+
+    def _prepare(self, lease: dict[str, Any], sent_s: float) -> dict[str, Any]:
+        """Makes the holder of a new lock set see the present files, as our own locks do."""
+        try:
+            self._show_new_directories(lease)
+            self._native._prepare_borrowed_lock([request["path"] for request in self._coverage(lease)])
+        except BaseException:
+            self._release(lease)
+            raise
+        self._leases[lease["lease_ref"]] = _Lease(lease, sent_s)
+        return lease
+
+    def _show_new_directories(self, lease: dict[str, Any]) -> None:
+        """The lender creates the parents of a lock file, which our cache may still know as missing."""
+        for directory in {posixpath.dirname(file) for file in lease["lock_paths"]} if self._has_storage else ():
+            topmost = None
+            while directory not in self._mounts and self._is_storage(directory) and self._seems_missing(directory):
+                topmost, directory = directory, posixpath.dirname(directory)
+            if topmost:
+                self._native.cache_invalidate(topmost)
+
+    def _seems_missing(self, path: str) -> bool:
+        (result,) = self._native.stat_many([path])
+        return isinstance(result, Exception)
+
+    def _is_storage(self, path: str) -> bool:
+        return any(mount.is_storage and mount.contains(path) for mount in list(self._mounts.values()))
+
+    def with_automatic_lock(self, name: str, mutate: Callable[..., Any]) -> Callable[..., Any]:
+        """Wraps one of MUTATIONS."""
+
+        def locked(*args: Any) -> Any:
+            ctx = args[-1] or {}
+            # The extension rejects an invalid context or path before it changes anything.
+            if not isinstance(ctx, dict) or ctx.get("disable_auto_pathlock") == "true":
+                return mutate(*args)
+            requests = self._requests_of(name, args, ctx)
+            own_ctx = {key: value for key, value in ctx.items() if key != "lease_ref"}
+            if not requests:
+                return mutate(*args[:-1], own_ctx)
+            with self._lease_for(requests, ctx) as lease, self._deadline_of(lease) as deadline:
+                return mutate(*args[:-1], {**own_ctx, **deadline})
+
+        return locked
+
+    def _requests_of(self, name: str, args: tuple[Any, ...], ctx: dict[str, str]) -> list[Request]:
+        targets = [(args[0], name == "rm" and args[1] is True)]
+        if name == "mv":
+            targets = [(args[0], self._confirmed_stat(args[0], ctx)["isDir"]), (args[1], False)]
+        elif name == "copy_within_mount":
+            targets = [(args[1], False)]
+        elif name == "write_context":
+            parts = zip(args[1:4], (args[4], ".abstract.md", ".overview.md"))
+            targets = [(f"{args[0]}/{file}", False) for content, file in parts if content is not None]
+        elif name == "rm" and self._has_storage:
+            self._confirmed_stat(args[0], ctx)  # the lock of a missing file would create its parents
+        paths = [(self._native._normalize(path), is_tree) for path, is_tree in targets]
+        return [{"path": path, "kind": "tree" if is_tree else "exact"} for path, is_tree in paths if path]
+
+    def _confirmed_stat(self, path: str, ctx: dict[str, str]) -> Mapping[str, Any]:
+        (cached,) = self._native.stat_many([path], ctx)
+        return self._native.stat(path, {**ctx, "bypass_cache": "true"}) if isinstance(cached, Exception) else cached
+
+    @contextlib.contextmanager
+    def _lease_for(self, requests: list[Request], ctx: dict[str, str]) -> Iterator[_Lease]:
+        if reference := ctx.get("lease_ref"):
+            yield self._covering_lease(reference, requests)
+            return
+        sent_s = time.monotonic()
+        value = self.client.call("pathlock_acquire_batch", ctx, requests, self._timeout_s)
+        try:
+            self._show_new_directories(value)
+            yield _Lease(value, sent_s)
+        except BaseException:
+            with contextlib.suppress(Exception):  # the mutation's error matters more, and the lock expires
+                self._release(value)
+            raise
+        self._release(value)
+
+    def _covering_lease(self, reference: str, requests: list[Request]) -> _Lease:
+        lease = self._leases.get(reference)
+        try:
+            covered = lease and self._coverage(lease.value)
+        except ValueError:  # the lender has given the lease up
+            covered = None
+            self._leases.pop(reference, None)
+        if not lease or covered is None:
+            raise _lease_error(f"unknown pathlock lease ref '{reference}'")
+        if not all(any(_covers(held, wanted) for held in covered) for wanted in requests):
+            raise _lease_error(f"pathlock lease ref '{reference}' does not cover the requested operation")
+        return lease
+
+    @contextlib.contextmanager
+    def _deadline_of(self, lease: _Lease) -> Iterator[dict[str, Any]]:
+        """Yields the entries of a context that stop a mutation before its lease can expire."""
+        if not self._is_shared:
+            yield {}
+            return
+        if not self._renew_if_due(lease):
+            raise _host.error("LockAcquisitionError", "the operation was refused, because its path lock was lost")
+        deadline = _extension.native().LockDeadline(self._seconds_left(lease))
+        with self._mutex:
+            self._running[deadline] = lease
+            must_start, self._is_renewing = not self._is_renewing, True
+        try:
+            if must_start:
+                self._start_renewal()
+            yield {"_lock_deadline": deadline}
+        finally:
+            with self._mutex:
+                del self._running[deadline]
+
+    def _start_renewal(self) -> None:
+        try:
+            threading.Thread(target=self._renew_running, name="ragfs-locks", daemon=True).start()
+        except RuntimeError:
+            self._is_renewing = False
+            raise
+
+    def _seconds_left(self, lease: _Lease) -> float:
+        return lease.renewed_s + self._expire_s * _USABLE_SHARE - time.monotonic()
+
+    def _renew_if_due(self, lease: _Lease) -> bool:
+        """The lender renews its leases too, but does not tell when. Returns False unless the lease is still held."""
+        sent_s = time.monotonic()
+        if sent_s < lease.renewed_s + self._expire_s * _RENEWAL_SHARE:
+            return True
+        try:
+            status = self.client.call("pathlock_refresh", None, lease.value)
+        except ValueError:
+            return False
+        if status == "refreshed":
+            lease.renewed_s = sent_s
+        return status != "lost" and self._seconds_left(lease) > 0
+
+    def _renew_running(self) -> None:
+        """Extends the deadlines of long mutations. The thread ends when it finds none."""
+        while True:
+            time.sleep(self._expire_s * _RENEWAL_SHARE / 2)
+            with self._mutex:
+                running = list(self._running.items())
+                self._is_renewing = bool(running)
+            if not running:
+                return
+            for deadline, lease in running:
+                with contextlib.suppress(Exception):  # the deadline then stays, and stops the mutation
+                    deadline.set(self._seconds_left(lease) if self._renew_if_due(lease) else 0.0)
+
+
+def _requests(paths: list[str], kind: str) -> list[Request]:
+    return [{"path": path, "kind": kind} for path in paths]
+
+
+# Newer lenders have only the general form of these methods. Each entry converts the arguments after the context.
+_BATCH_FORMS: dict[str, Callable[..., tuple[Any, ...]]] = {
+    "pathlock_acquire_exact": lambda path, *rest: (_requests([path], "exact"), *rest),
+    "pathlock_acquire_tree": lambda path, *rest: (_requests([path], "tree"), *rest),
+    "pathlock_acquire_exact_batch": lambda paths, *rest: (_requests(paths, "exact"), *rest),
+    "pathlock_acquire_tree_batch": lambda paths, *rest: (_requests(paths, "tree"), *rest),
+    "pathlock_acquire_exact_tree_batch": lambda exact, trees, *rest: (
+        _requests(exact, "exact") + _requests(trees, "tree"),
+        *rest,
+    ),
+}

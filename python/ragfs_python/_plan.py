@@ -1,0 +1,136 @@
+"""Decides what one client borrows from the installed OpenViking, or that RAGFS cannot serve it.
+
+docs/guides/openviking.md has the rules. `ragfs doctor` prints the same line as the server logs.
+Thread safety: concurrent first calls may each run the comparison.
+"""
+
+import functools
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from . import _comparison, _extension, _host, _lender
+from ._comparison import Differences
+from ._host import Release
+from ._lender import Arguments
+from ._ov_conf import read_ov_conf
+
+# These versions are not compared at the start. CONTRIBUTING.md says how to add one.
+TESTED_VERSIONS = ("0.5.1", "0.5.1.1", "0.5.2", "0.5.6", "0.6.0")
+_OLDEST, _NEWEST = _host.release_of(TESTED_VERSIONS[0]), _host.release_of(TESTED_VERSIONS[-1])
+# Up to this release, our queues and locks are safer than upstream's, and its module has no further services.
+_LAST_OWN = (0, 5, 2)
+_MAX_NAMED = 3  # OpenViking cuts a long log line off
+
+
+class UnsupportedError(Exception):
+    """RAGFS cannot serve this OpenViking. The text completes "because ..."."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    release: Release = ()  # whose rules our locks follow; empty without OpenViking
+    is_untested: bool = False
+    borrows_queues: bool = False
+    borrows_locks: bool = False
+    borrows_reads: bool = False
+    runs_hooks: bool = False
+    lock_provider: str = "filesystem"
+    unknown: tuple[str, ...] = ()  # the changes that cost speed
+
+    def line(self) -> str:
+        """What is borrowed, and what that costs."""
+        parts = {"queues": self.borrows_queues, "locks": self.borrows_locks, "reads": self.borrows_reads}
+        borrowed = ",".join(["services", "snapshots", *(name for name, is_borrowed in parts.items() if is_borrowed)])
+        costs = []
+        if self.borrows_locks and self.lock_provider == "filesystem":
+            costs.append("each write needs as many requests for lock files as with OpenViking's own module")
+        if self.borrows_reads:
+            costs.append("no read uses the cache")
+        line = f'openviking={_host.version()} borrowed={borrowed} cost="{"; ".join(costs) or "none"}"'
+        if self.unknown:
+            line += f' remedy="Upgrade ragfs-python, because {_extension.VERSION} does not know {named(self.unknown)}."'
+        return line
+
+
+def named(changes: list[str] | tuple[str, ...]) -> str:
+    rest = len(changes) - _MAX_NAMED
+    return "; ".join(changes[:_MAX_NAMED]) + (f"; and {rest} more" if rest > 0 else "")
+
+
+def _borrows_provider(provider: str, release: Release) -> bool:
+    """Whether the lender manages the locks of this provider, even if we know all of its lock methods."""
+    if provider in ("filesystem", "memory", "cache"):
+        return release[:3] > _LAST_OWN
+    return bool(release)
+
+
+def _lock_section(arguments: Arguments) -> Mapping[str, Any]:
+    section = (arguments.config or {}).get("pathlock")
+    if section is None and arguments.config_path:
+        try:
+            section = read_ov_conf(arguments.config_path)["storage"]["agfs"]["pathlock"]
+        except (OSError, ValueError, KeyError, TypeError):
+            section = None  # the extension reports a file that it cannot read
+    return section if isinstance(section, dict) else {}
+
+
+@functools.cache
+def _differences(client_class: type) -> Differences:
+    try:
+        return _comparison.compare(client_class, _lender.load().RAGFSBindingClient)
+    except Exception as error:
+        raise UnsupportedError(f"its bundled module cannot be compared with ours ({error})") from error
+
+
+def make_plan(client_class: type, arguments: Arguments) -> Plan:
+    """Errors: UnsupportedError."""
+    locks = _lock_section(arguments)
+    provider = str(locks.get("provider", "filesystem"))
+    forced = os.environ.get("RAGFS_TEST_BORROW", "").split(",")
+    release: Release = ()
+    found, is_untested = Differences(), False
+    if _host.is_active():
+        release, found, is_untested = _inspect_host(client_class, arguments)
+    changed_locks = [*found.locks, *(_comparison.unknown_lock_settings(locks) if is_untested else ())]
+    is_newer = release[:3] > _LAST_OWN
+    return Plan(
+        release=_lock_rules(release, found, is_untested),
+        is_untested=is_untested,
+        borrows_queues=is_newer or "queues" in forced,
+        borrows_locks=bool(changed_locks) or _borrows_provider(provider, release) or "locks" in forced,
+        borrows_reads=bool(found.reads) or "reads" in forced,
+        runs_hooks=is_newer or "hooks" in forced,
+        lock_provider=provider,
+        unknown=(*found.reads, *changed_locks),
+    )
+
+
+def _inspect_host(client_class: type, arguments: Arguments) -> tuple[Release, Differences, bool]:
+    if _extension.error:
+        raise UnsupportedError(f"its extension cannot be loaded ({_extension.error})")
+    version = _host.version()
+    release = _host.release_of(version)
+    if version in TESTED_VERSIONS:
+        return release, Differences(), False
+    if () < release < _OLDEST:
+        raise UnsupportedError("that version is too old")
+    found = _differences(client_class)
+    if unknown := [*found.storage, *_comparison.unknown_sections(arguments.config or {})]:
+        raise UnsupportedError(f"it does not know {named(unknown)}")
+    return release or _NEWEST, found, True
+
+
+def _lock_rules(release: Release, found: Differences, is_untested: bool) -> Release:
+    """The version of an untagged or future build says nothing about its locks, so its tokens decide."""
+    if not is_untested or release < _NEWEST:
+        return release
+    return _NEWEST if found.has_new_tokens else _LAST_OWN
+
+
+def check_mount(plan: Plan, mount: _lender.Mount) -> None:
+    """For a mount that OpenViking makes. Errors: UnsupportedError."""
+    if plan.is_untested and mount.is_storage:
+        if unknown := _comparison.unknown_mount_settings(mount.fstype, mount.parameters):
+            raise UnsupportedError(f"it does not know {named(unknown)}")
