@@ -12,6 +12,8 @@ By default, the lock files are in the bucket, and the invalidation log is on the
   redis_log_  the log in Redis
   memory_     path locks in memory
   redis_      path locks in Redis
+  sqlite_     path locks in SQLite, and the production guide's server on S3; needs OpenViking 0.5.3 or later
+RAGFS_TEST_OPENVIKING selects a virtual environment with another OpenViking, whose locks need other rounds.
   paused_     after 70 s without a request; the polls of the epoch record count too
   configured_ the user has a user_config.json
 
@@ -41,8 +43,9 @@ from fault_rows import FAULT_ROWS, measure_faults
 from harness.config import agfs_config
 from harness.delaying_proxy import Request
 from harness.fake_models import FakeModels
-from harness.openviking_environment import Environment
+from harness.openviking_environment import RELEASE, Environment
 from harness.openviking_server import s3_storage
+from harness.production_guide import S3, WITH_MODULE_FILE, set_up_files
 from harness.redis_server import RedisServer
 from openviking_rows import RESOURCES, add_message, create_session, import_files, page
 from openviking_servers import RESOURCES_PATH, BenchServer, redis_section
@@ -54,6 +57,7 @@ SNAPSHOT = "unchanged_snapshot_requests"
 WRITES = ["message", "session", "commit", "import"]
 READS = ["read", "context", "paused_read", "paused_context", "configured_read", "configured_context"]
 PAUSE_S = 70
+HAS_NEW_LOCKS = RELEASE >= (0, 5, 3)
 # The key of each row has the server, unless that is "ours", and the operation.
 ROWS = [
     SNAPSHOT,
@@ -64,13 +68,18 @@ ROWS = [
     "replica_message",
     *(f"redis_log_{operation}" for operation in WRITES),
     *"memory_message memory_session memory_import redis_message".split(),
+    *("sqlite_message sqlite_session sqlite_import".split() if HAS_NEW_LOCKS else []),
 ]
-LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have lock files
+LOCK_PROVIDERS = {"memory": "memory", "redis": "cache", "sqlite": "sqlite"}  # by server; the others have lock files
 REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
 REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
 LIMITS = {"message": 7, "message_requests": 24, "session": 14, "commit": 35, "import": 230}
+if HAS_NEW_LOCKS:
+    LIMITS = {"message": 10, "session": 16, "import": 360}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
-TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in ("message", "message_requests")} | {"move": "<= 600"}
+TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in LIMITS if key.startswith("message")} | {"move": "<= 600"}
+if HAS_NEW_LOCKS:
+    TARGETS |= {"sqlite_message": "<= 3", "sqlite_session": "<= 4", "sqlite_import": "<= 150"}
 
 
 def split_key(key: str) -> tuple[str, str]:
@@ -110,13 +119,22 @@ class Subject:
         if name != "upstream":
             environment.install()
         storage = s3_storage(self._proxy.endpoint, KEY, SECRET, prefix=name)
+        variables, ragfs_yaml = {}, ""
+        if name == "sqlite":
+            guide, ragfs_yaml = set_up_files(S3, work / "guide", self._proxy.endpoint, "", has_memory_locks=False)
+            settings, storage, variables = settings | guide, guide["storage"], WITH_MODULE_FILE
+            storage["agfs"]["s3"]["prefix"] = name
         if name in LOCK_PROVIDERS:
             storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
         if name == REPLICA:
             storage["skip_process_lock"] = True  # as a remote vector store does
             bucket.set_object(f"{name}/.ragfs-s3-takeover", b"")
         git = {"s3": {"prefix": f"git-{name}"}}  # by default, the servers would share one repository
-        self.server = BenchServer(environment, work / name, {**settings, "storage": storage, "git": git}, ragfs_config)
+        self.server = BenchServer(
+            environment, work / name, {**settings, "storage": storage, "git": git}, ragfs_config, **variables
+        )
+        if ragfs_yaml:
+            (self.server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         self.server.requests = self._proxy.requests
         for tree in ("kept", "source"):
             bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")

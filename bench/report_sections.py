@@ -575,6 +575,9 @@ def s3_rounds(result: dict) -> list[str]:
         "memory_session": "create a session, with locks in memory",
         "memory_import": "import four files, with locks in memory",
         "redis_message": "add a message, with locks in Redis",
+        "sqlite_message": "add a message, with locks in SQLite",
+        "sqlite_session": "create a session, with locks in SQLite",
+        "sqlite_import": "import four files, with locks in SQLite",
     }
     chats = {
         "upstream_chat": "upstream on MinIO",

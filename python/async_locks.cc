@@ -18,8 +18,9 @@ using openviking::to_lock_error;
 // Releases in other processes send no notification, and neither do failed attempts in this one.
 constexpr int64_t kStorePollMs = 50;
 
-std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lock_set) {
-  std::string key = owner_lock_set;
+std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lock_set,
+                      const LockCaller& caller) {
+  std::string key = owner_lock_set + '\0' + caller.owner_id + '\0' + caller.account_id;
   for (const LockRequest& request : requests) key.append({'\0', request.tree ? 'T' : 'E'}).append(request.path);
   return key;
 }
@@ -144,12 +145,12 @@ bool AsyncLocks::is_stopping() {
 }
 
 py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests,
-                               int64_t timeout_ms, const std::string& owner_lock_set) {
+                               int64_t timeout_ms, const std::string& owner_lock_set, const LockCaller& caller) {
   const py::object loop = import_module("asyncio").attr("get_running_loop")();
   const py::object future = call_python(loop.attr("create_future"));
   // An attempt does I/O, so it runs on the event loop only after the helper threads have been stopped.
   if (is_stopping()) {
-    auto granted = without_gil_or_signals([&] { return locks_.try_acquire(requests, owner_lock_set); });
+    auto granted = without_gil_or_signals([&] { return locks_.try_acquire(requests, owner_lock_set, caller); });
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -159,12 +160,12 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
     if (timeout_ms == 0) {
-      deliver(client, future, std::unexpected(to_lock_error(manager_.report_timeout(requests, 0))));
+      deliver(client, future, std::unexpected(locks_.report_timeout(std::get<LockConflict>(*granted), 0, caller)));
       return future;
     }
   }
-  const bool may_be_free = !manager_.has_local_conflict(requests, owner_lock_set);
-  Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set};
+  const bool may_be_free = !manager_.has_local_conflict(requests, owner_lock_set, caller);
+  Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set, .caller = caller};
   arrival.waiters.push_back(
       {timeout_ms, Clock::system().monotonic_ns(), LockTimeout(timeout_ms), loop.ptr(), future.ptr()});
   const char* refusal = nullptr;
@@ -192,7 +193,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
   const bool is_alone = !is_scheduling_ && queues_.empty();
   // report() relies on the scheduler's thread, which the first request starts.
   if (is_alone && may_be_free && scheduler_.threads() > 0 && attempts_.wake()) {
-    const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
+    const std::string key = queue_key(arrival.requests, arrival.owner_lock_set, arrival.caller);
     arrival.is_attempting = true;
     ready_.push_back({.queue = queues_.emplace(key, std::move(arrival)).first});
     return true;
@@ -205,7 +206,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
 
 void AsyncLocks::complete(Waiter& waiter, const ClientResult<LockSetRef>& result) {
   --waiter_count_;
-  waiter.timer.reset();
+  waiter.waiting.reset();
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
   if (completions_++ == 0) gc_was_enabled_ = PyGC_Disable() != 0;
@@ -234,7 +235,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.result = locks_.try_acquire(queue.requests, queue.owner_lock_set);
+    attempt.result = locks_.try_acquire(queue.requests, queue.owner_lock_set, queue.caller);
     report(attempt);
   }
 }
@@ -269,7 +270,8 @@ void AsyncLocks::finish(const Attempt& attempt) {
       if (result) waiter.timeout.on_conflict(std::get<LockConflict>(*result));
       if (waiter.arrival_ns > attempt.start_ns || (result && !waiter.timeout.deadline().expired())) return false;
       const openviking::ClientError error =
-          result ? to_lock_error(manager_.report_timeout(queue.requests, waiter.timeout_ms)) : result.error();
+          result ? locks_.report_timeout(std::get<LockConflict>(*result), waiter.timeout_ms, queue.caller)
+                 : result.error();
       complete(waiter, std::unexpected(error));
       return true;
     });
@@ -282,11 +284,11 @@ void AsyncLocks::finish(const Attempt& attempt) {
 
 int64_t AsyncLocks::due_ns(Queue& queue) {
   Deadline deadline;
-  const bool has_local_conflict = manager_.has_local_conflict(queue.requests, queue.owner_lock_set);
+  const bool has_local_conflict = manager_.has_local_conflict(queue.requests, queue.owner_lock_set, queue.caller);
   for (Waiter& waiter : queue.waiters) {
     deadline = Deadline::earlier(deadline, waiter.timeout.deadline());
     const bool must_wait = queue.poll_ns != 0 || (has_local_conflict && waiter.timeout_ms > 0);
-    if (must_wait && !waiter.timer) waiter.timer = std::make_unique<LockWaitStats::Timer>(manager_.wait_stats());
+    if (must_wait && !waiter.waiting) waiter.waiting = std::make_unique<LockManager::Waiting>(manager_, queue.caller);
   }
   if (has_local_conflict) {
     queue.poll_ns = 0;  // the release makes the queue due at once
@@ -341,7 +343,7 @@ void AsyncLocks::schedule() {
     }
     for (Queue& arrival : arrivals) {
       std::list<Waiter> waiter = std::exchange(arrival.waiters, {});
-      const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
+      const std::string key = queue_key(arrival.requests, arrival.owner_lock_set, arrival.caller);
       Queue& queue = queues_.try_emplace(key, std::move(arrival)).first->second;
       queue.waiters.splice(queue.waiters.end(), waiter);
     }

@@ -44,11 +44,11 @@ class AsyncLocks {
 
   // Returns an asyncio future of the running event loop. Its result is the new lock set as a dict, including the
   // ownership_ref that is needed to release it (lease_dict() in convert.h).
-  // `timeout_ms`, `owner_lock_set` and the future's errors are those of ClientLocks::acquire(). The future also fails,
+  // The other arguments and the future's errors are those of ClientLocks::acquire(). The future also fails,
   // with would_block, if kMaxWaiters requests are queued, or if it would have to wait after stop().
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
-                     const std::string& owner_lock_set);
+                     const std::string& owner_lock_set, const LockCaller& caller);
   // Stops this object's threads and the renewal thread of the lock sets. Pending futures are not completed.
   void stop();
 
@@ -57,18 +57,19 @@ class AsyncLocks {
     int64_t timeout_ms = 0;
     int64_t arrival_ns = 0;  // monotonic
     LockTimeout timeout;
-    PyObject* loop = nullptr;                               // owned; accessed only with the GIL
-    PyObject* future = nullptr;                             // owned; accessed only with the GIL
-    std::unique_ptr<LockWaitStats::Timer> timer = nullptr;  // set while it waits for another owner
+    PyObject* loop = nullptr;                                 // owned; accessed only with the GIL
+    PyObject* future = nullptr;                               // owned; accessed only with the GIL
+    std::unique_ptr<LockManager::Waiting> waiting = nullptr;  // set while it waits for another owner
   };
   struct Queue {
     std::vector<LockRequest> requests;
     std::string owner_lock_set;  // an existing lock set whose owner also owns the new one; "" = a new owner
+    LockCaller caller;
     std::list<Waiter> waiters;   // in arrival order; never empty
     int64_t poll_ns = 0;         // after a conflict with another process, the time of the next attempt; otherwise 0
-    bool is_attempting = false;  // a helper reads `requests`, `owner_lock_set` and `poll_ns`
+    bool is_attempting = false;  // a helper reads `requests`, `owner_lock_set`, `caller` and `poll_ns`
   };
-  using Queues = std::map<std::string, Queue>;  // by requests and owner
+  using Queues = std::map<std::string, Queue>;  // by requests, owner and caller
   struct Attempt {
     Queues::iterator queue;
     int64_t start_ns = 0;  // monotonic

@@ -3,7 +3,7 @@
 //
 // An "exact" lock covers one path, a "tree" lock also its subtree. An owned lease dict has the ownership_ref that
 // release, refresh and handoff require; a borrowed one lacks it. A handoff parks a lease, with its locks, until another
-// task or process adopts it. `ctx` is unused; some methods call context_of() only to check its type.
+// task or process adopts it. `ctx` only names the account under which pathlock_observe() reports a lease.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,6 +12,7 @@
 
 #include "python/async_locks.h"
 #include "python/bind.h"
+#include "ragfs/locks/manager/lock_token.h"
 
 namespace ragfs::python {
 namespace {
@@ -31,15 +32,28 @@ int64_t timeout_ms_of(py::handle timeout_secs) {
   return static_cast<int64_t>(std::min(secs * kMsPerSec, kMaxMs));
 }
 
-// Returns the reference of the lease whose owner a new lease joins; "" for None.
-std::string owner_lease_of(py::handle owner) {
-  return owner.is_none() ? std::string() : owned_lease_of(owner).lease_ref;
-}
-
 template <typename T>
 T lock_value_or_throw(Result<T> result) {
   if (!result) throw_error(openviking::to_lock_error(result.error()));
   if constexpr (!std::is_void_v<T>) return std::move(*result);
+}
+
+LockCaller caller_of(py::handle ctx) { return {.account_id = context_of(ctx).account}; }
+
+// Returns the reference of the lease whose owner a new lease joins; "" for None.
+std::string owner_lease_of(BoundClient& self, py::handle owner) {
+  if (owner.is_none()) return {};
+  LeaseArgument lease = owned_lease_of(owner);
+  if (self.client->locks().rules().is_from_0_5_3()) {
+    (void)lock_value_or_throw(self.lock_manager().describe(lease.lease_ref, lease.ownership_ref));
+  }
+  return std::move(lease.lease_ref);
+}
+
+// Raises an error unless the installed OpenViking has `method`.
+void require_holders(BoundClient& self, std::string_view method) {
+  if (self.client->locks().rules().has_holders()) return;
+  throw_error({"ValueError", fmt::format("{} needs the path locks of OpenViking 0.5.4 or later", method)});
 }
 
 // Validates the paths and returns their lock requests.
@@ -79,13 +93,39 @@ LockTargets batch_of(py::handle batch) {
 
 py::object acquire(BoundClient& self, py::handle ctx, const LockTargets& targets, py::handle timeout_secs,
                    py::handle owner) {
-  (void)context_of(ctx);
+  const LockCaller caller = caller_of(ctx);
   const int64_t asked_ms = timeout_ms_of(timeout_secs);
-  const std::string owner_lease = owner_lease_of(owner);
+  const std::string owner_lease = owner_lease_of(self, owner);
   std::vector<LockRequest> requests = requests_of(self, targets);
   const int64_t timeout_ms = openviking::lock_set_timeout_ms(requests, asked_ms);
-  auto lease = without_gil([&] { return self.client->locks().acquire(std::move(requests), timeout_ms, owner_lease); });
+  auto lease =
+      without_gil([&] { return self.client->locks().acquire(std::move(requests), timeout_ms, owner_lease, caller); });
   return lease_dict(value_or_throw(std::move(lease)), true);
+}
+
+py::object acquire_async(const std::shared_ptr<BoundClient>& self, const LockCaller& caller, py::handle requests,
+                         py::handle timeout_secs, py::handle owner) {
+  const auto targets = batch_of(requests);
+  const int64_t asked_ms = timeout_ms_of(timeout_secs);
+  const std::string owner_lease = owner_lease_of(*self, owner);
+  // A child of fork() does not inherit the threads, so it needs its own AsyncLocks.
+  if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(self);
+  std::vector<LockRequest> locks = requests_of(*self, targets);
+  const int64_t timeout_ms = openviking::lock_set_timeout_ms(locks, asked_ms);
+  return self->async_locks->acquire(self, std::move(locks), timeout_ms, owner_lease, caller);
+}
+
+py::object reacquire_async(const std::shared_ptr<BoundClient>& self, py::handle ctx, py::handle requests,
+                           py::handle owner_id, py::handle timeout_secs) {
+  require_holders(*self, "pathlock_reacquire_batch_async");
+  LockCaller caller = caller_of(ctx);
+  caller.owner_id = text_of(owner_id, "owner_id");
+  if (!is_valid_lock_id(caller.owner_id)) {
+    throw_error({"ValueError",
+                 "invalid lock request: invalid recovery owner_id; it must not be empty, and must have no ':', '|', "
+                 "',' or control character"});
+  }
+  return acquire_async(self, caller, requests, timeout_secs, py::none());
 }
 
 LockTargets targets_of(py::handle paths, const char* argument, bool tree) {
@@ -127,18 +167,10 @@ void bind_acquire(ClientClass& type) {
   type.def(
       "pathlock_acquire_batch_async",
       [](const std::shared_ptr<BoundClient>& self, py::handle ctx, py::handle requests, py::handle timeout,
-         py::handle owner) {
-        (void)context_of(ctx);
-        const auto targets = batch_of(requests);
-        const int64_t asked_ms = timeout_ms_of(timeout);
-        const std::string owner_lease = owner_lease_of(owner);
-        // A child of fork() does not inherit the threads, so it needs its own AsyncLocks.
-        if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(self);
-        std::vector<LockRequest> locks = requests_of(*self, targets);
-        const int64_t timeout_ms = openviking::lock_set_timeout_ms(locks, asked_ms);
-        return self->async_locks->acquire(self, std::move(locks), timeout_ms, owner_lease);
-      },
+         py::handle owner) { return acquire_async(self, caller_of(ctx), requests, timeout, owner); },
       arg("ctx"), arg("requests"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
+  type.def("pathlock_reacquire_batch_async", reacquire_async, arg("ctx"), arg("requests"), arg("owner_id"),
+           arg("timeout_secs") = 0.0);
 }
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
@@ -148,11 +180,14 @@ py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LockSetRef lease =
-      lock_value_or_throw(self.lock_manager().describe_for_handoff(argument.lease_ref, argument.ownership_ref));
+  const LockSetRef lease = lock_value_or_throw(without_gil(
+      [&] { return self.lock_manager().describe_for_handoff(argument.lease_ref, argument.ownership_ref); }));
+  const LockProtocol& rules = self.client->locks().rules();
   py::dict out;
+  if (rules.has_holders()) out["holder_id"] = lease.lease_ref;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
+  if (rules.is_from_0_5_3()) out["handle_mode"] = rules.handle_mode();
   py::list paths;
   py::list covered;
   for (const LockRequest& request : lease.covered) {
@@ -167,9 +202,19 @@ py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   return out;
 }
 
-py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
+py::dict handoff_dict_of(py::handle handoff) {
   if (!PyDict_Check(handoff.ptr())) throw_type_error("argument 'handoff_ref': object cannot be cast as 'dict'");
-  const auto dict = py::reinterpret_borrow<py::dict>(handoff);
+  return py::reinterpret_borrow<py::dict>(handoff);
+}
+
+// Returns nothing if the field is missing or None.
+std::optional<std::string> field_of(const py::dict& handoff, const char* key) {
+  return handoff.contains(key) ? optional_text(handoff[key], key) : std::nullopt;
+}
+
+py::object adopt(BoundClient& self, py::handle ctx, py::handle handoff) {
+  const LockCaller caller = caller_of(ctx);
+  const py::dict dict = handoff_dict_of(handoff);
   const auto text = [&](const char* key) {
     return dict.contains(key) ? std::string(text_of(dict[key], key)) : std::string();
   };
@@ -177,19 +222,45 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   const std::string owner = dict.contains("owner_id") ? text("owner_id") : text("handle_id");
   if (owner.empty()) throw_error({"ValueError", "handoff_ref.owner_id or handoff_ref.handle_id required"});
   if (!dict.contains("lock_paths")) throw_error({"ValueError", "handoff_ref.lock_paths required"});
-  LockHandoff request{.lease_ref = dict.contains("lease_ref") && !dict["lease_ref"].is_none() ? text("lease_ref") : "",
+  LockHandoff request{.lease_ref = field_of(dict, "lease_ref").value_or(""),
                       .owner_id = owner,
                       .lock_paths = texts_of(dict["lock_paths"], "lock_paths"),
-                      .covered = {}};
+                      .covered = {},
+                      .handle_mode = field_of(dict, "handle_mode").value_or(""),
+                      .holder_id = field_of(dict, "holder_id")};
+  if (!request.handle_mode.empty() && request.handle_mode != "lock_path" && request.handle_mode != "logical_path") {
+    throw_error({"ValueError", "invalid handoff handle_mode; expected 'lock_path' or 'logical_path'"});
+  }
   if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
     for (auto& [path, tree] : batch_of(dict["covered_paths"])) request.covered.push_back({std::move(path), tree, {}});
   }
-  return lease_dict(lock_value_or_throw(without_gil([&] { return self.lock_manager().adopt(request); })), true);
+  return lease_dict(value_or_throw(without_gil([&] { return self.client->locks().adopt(request, caller); })), true);
 }
 
-py::object observe(BoundClient& self, py::handle ctx) {
-  (void)context_of(ctx);
-  const LockReport report = self.lock_manager().report();
+void abandon_handoff(BoundClient& self, py::handle /*ctx*/, py::handle handoff) {
+  const py::dict dict = handoff_dict_of(handoff);
+  const std::optional<std::string> holder = field_of(dict, "holder_id");
+  if (!holder) return;  // an older process has sent it, so this one has not parked its lease
+  const std::optional<std::string> owner = field_of(dict, "owner_id");
+  if (!owner) throw_error({"ValueError", "handoff_ref.owner_id required"});
+  if (field_of(dict, "lease_ref") != holder) throw_error({"ValueError", "handoff holder_id must match lease_ref"});
+  lock_value_or_throw(without_gil([&] { return self.lock_manager().abandon(*holder, *owner); }));
+}
+
+const char* refresh(BoundClient& self, py::handle /*ctx*/, py::handle owned) {
+  const LeaseArgument lease = owned_lease_of(owned);
+  LockManager& manager = self.lock_manager();
+  const LockStatus status =
+      lock_value_or_throw(without_gil([&] { return manager.refresh(lease.lease_ref, lease.ownership_ref); }));
+  if (status == LockStatus::held) return "refreshed";
+  // A holder that is still valid has met only an error of the storage.
+  return manager.describe(lease.lease_ref, lease.ownership_ref) ? "failed" : "lost";
+}
+
+py::object observe(BoundClient& self, py::handle ctx, py::handle account_scope) {
+  const LockCaller caller = caller_of(ctx);
+  const LockReport report = flag_of(account_scope, "account_scope") ? self.lock_manager().report(caller.account_id)
+                                                                    : self.lock_manager().report();
   py::list conflicts;
   for (const LockConflict& conflict : report.conflicts) {
     py::dict item;
@@ -211,15 +282,7 @@ py::object observe(BoundClient& self, py::handle ctx) {
 void bind_locks(ClientClass& type) {
   bind_acquire(type);
   type.def("pathlock_as_borrowed", as_borrowed, arg("ctx"), arg("owned_lease_ref"));
-  type.def(
-      "pathlock_refresh",
-      [](BoundClient& self, py::handle, py::handle owned) {
-        const LeaseArgument lease = owned_lease_of(owned);
-        const LockStatus status = lock_value_or_throw(
-            without_gil([&] { return self.lock_manager().refresh(lease.lease_ref, lease.ownership_ref); }));
-        return status == LockStatus::held ? "refreshed" : "failed";
-      },
-      arg("ctx"), arg("owned_lease_ref"));
+  type.def("pathlock_refresh", refresh, arg("ctx"), arg("owned_lease_ref"));
   type.def(
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
@@ -247,6 +310,8 @@ void bind_locks(ClientClass& type) {
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def("pathlock_adopt", adopt, arg("ctx"), arg("handoff_ref"));
+  type.def("pathlock_abandon", abandon_handoff, arg("ctx"), arg("handoff_ref"));
+  type.def("pathlock_handle_mode", [](BoundClient& self) { return self.client->locks().rules().handle_mode(); });
   type.def(
       "pathlock_is_locked",
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
@@ -257,7 +322,7 @@ void bind_locks(ClientClass& type) {
         return *locked;
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
-  type.def("pathlock_observe", observe, arg("ctx") = py::none());
+  type.def("pathlock_observe", observe, arg("ctx") = py::none(), arg("account_scope") = false);
 }
 
 }  // namespace ragfs::python

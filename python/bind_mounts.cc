@@ -200,8 +200,12 @@ py::object metrics(BoundClient& self) {
   const LockReport locks = self.client->locks().manager().report();
   out.gauge("lock_active", static_cast<double>(locks.active));
   out.counter("lock_conflicts_total", py::dict(), locks.conflicts_total);
-  out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scan_ns, 1e-9);
-  out.counter("lock_descendant_scans_total", py::dict(), locks.descendant_scans);
+  out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scans.sum_ns, 1e-9);
+  out.counter("lock_descendant_scans_total", py::dict(), locks.descendant_scans.count);
+  if (self.client->locks().rules().is_from_0_5_3() && locks.descendant_scans.count > 0) {
+    out.histogram("lock_descendant_scan_duration_seconds", py::dict(),
+                  {.total_ns = locks.descendant_scans.sum_ns, .buckets = locks.descendant_scans.buckets});
+  }
   out.gauge("lock_stale", 0.0);  // not measured; reported because upstream has this series
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(self.client->instance().locks().waits().waiting));

@@ -82,7 +82,7 @@ py::object exception_class(const std::string& type) {
   const char* module = "builtins";
   if (type.starts_with("AGFS") || type == "GitConcurrentCommitError") module = "openviking.pyagfs";
   if (type == "GitRestoreWritebackPartialError") module = "openviking.pyagfs.exceptions";
-  if (type == "LockAcquisitionError") module = "openviking.storage.errors";
+  if (type == "LockAcquisitionError" || type == "HandoffRecoveryRequired") module = "openviking.storage.errors";
   try {
     // Look in sys.modules first, because even the import of a loaded module takes longer than a cache hit.
     const py::str name(module);
@@ -94,7 +94,12 @@ py::object exception_class(const std::string& type) {
   }
 }
 
-void throw_error(const ClientError& error) { throw_verbatim({error.type, openviking::unambiguous_text(error)}); }
+void throw_error(const ClientError& error) {
+  if (error.conflicting_owner.empty()) throw_verbatim({error.type, openviking::unambiguous_text(error)});
+  const py::object exception = exception_object(error);
+  PyErr_SetObject(py::type::handle_of(exception).ptr(), exception.ptr());
+  throw py::error_already_set();
+}
 
 void throw_verbatim(const ClientError& error) {
   const py::object type = exception_class(error.type);
@@ -106,6 +111,7 @@ void throw_verbatim(const ClientError& error) {
 py::object exception_object(const ClientError& error) {
   py::object exception = call_python(exception_class(error.type), text_object(openviking::unambiguous_text(error)));
   if (!PyExceptionInstance_Check(exception.ptr())) throw_type_error(error.type + " is not an exception class");
+  if (!error.conflicting_owner.empty()) exception.attr("conflicting_owner") = text_object(error.conflicting_owner);
   return exception;
 }
 

@@ -49,6 +49,7 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
                                    module_log());
   if (!instance) return provider_init_error(instance.error().text());
   (*instance)->locks().wait_for_orphans();
+  (*instance)->locks().follow(LockProtocol(options.openviking_release, (*instance)->config().pathlock.provider));
   if (options.runtime && options.runtime->enabled) {
     Result<void> opened = (*instance)->open_upstream_cache(*options.runtime);
     if (opened) opened = (*instance)->upstream_cache()->invalidate();  // the previous run may have failed to

@@ -19,6 +19,7 @@ struct ClientError {
   std::string type;  // name of the class, such as "AGFSNotFoundError" or "ValueError"
   std::string message;
   std::optional<ErrorCode> cause = {};  // the code of the Error that was translated, if there was one
+  std::string conflicting_owner = {};   // of a LockAcquisitionError, if it is known
 };
 
 template <typename T>

@@ -11,6 +11,14 @@
 #include "ragfs/locks/manager/lock_names.h"
 
 namespace ragfs::openviking {
+namespace {
+
+ClientError with_conflicting_owner(ClientError error, std::string owner) {
+  error.conflicting_owner = std::move(owner);
+  return error;
+}
+
+}  // namespace
 
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms) {
   constexpr int64_t kMinSummaryTimeoutMs = 1'000;
@@ -29,7 +37,7 @@ ClientResult<void> ClientLocks::make_lock_dir(const LockRequest& request) {
   if (files.try_stat(Context(), location.in_mount())) return {};
   // Only the parent of `lock_file` matters. A directory contains its lock file; any other path has it as a sibling.
   bool is_dir = false;
-  if (request.tree) {
+  if (request.tree && !rules().is_from_0_5_3()) {
     const Result<FileInfo> info = files.stat(Context(), location.in_mount());
     is_dir = !info || info->is_dir();
   }
@@ -54,6 +62,7 @@ ClientResult<void> ClientLocks::make_lock_dir(const LockRequest& request) {
 }
 
 ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool tree) {
+  if (const Result<void> valid = rules().check_path(path); !valid) return std::unexpected(to_lock_error(valid.error()));
   std::string text(trim_path(path));
   while (text.size() > 1 && text.ends_with('/')) text.pop_back();
   if (!text.starts_with('/')) return fail_with("ValueError", "pathlock request.path must be an absolute path");
@@ -66,6 +75,7 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   }
   std::string normalized(location.path.text());
   if (in_redis_) return LockRequest{normalized, tree, normalized};  // path, tree, lock path
+  if (rules().is_from_0_5_3()) return LockRequest{normalized, tree, rules().lock_path_of(normalized)};
   // The name of a lock file depends on whether the path is a directory; a missing path counts as one for a tree lock.
   // If the lock gets a real file, the name returned here is provisional. FileLockStore::probe() corrects it before
   // each attempt, and FileLockStore::acquire() creates the directory.
@@ -98,7 +108,7 @@ ClientResult<void> ClientLocks::prepare_paths(std::vector<LockRequest> requests)
     if (has_lock_file(request.path)) continue;
     const Result<void> may_write = instance_.acquire_writer_locks(PathView::from_normal(request.path), {});
     if (!may_write) return std::unexpected(to_lock_error(may_write.error()));
-    RAGFS_RETURN_IF_ERROR(make_lock_dir(request));
+    if (creates_directories()) RAGFS_RETURN_IF_ERROR(make_lock_dir(request));
   }
   return {};
 }
@@ -117,24 +127,39 @@ bool ClientLocks::prepares_before_grant(const std::vector<LockRequest>& requests
 }
 
 ClientResult<LockSetRef> ClientLocks::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
-                                              std::string_view owner_lock_set) {
+                                              std::string_view owner_lock_set, const LockCaller& caller) {
   const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
   if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
-  Result<LockSetRef> lock_set = manager().acquire(std::move(requests), timeout_ms, owner_lock_set);
-  if (!lock_set) return std::unexpected(to_lock_error(lock_set.error()));
+  std::string blocker;
+  Result<LockSetRef> lock_set = manager().acquire(std::move(requests), timeout_ms, owner_lock_set, caller, &blocker);
+  if (!lock_set) return std::unexpected(with_conflicting_owner(to_lock_error(lock_set.error()), blocker));
   if (!prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
   return *std::move(lock_set);
 }
 
 ClientResult<LockManager::Attempted> ClientLocks::try_acquire(const std::vector<LockRequest>& requests,
-                                                              std::string_view owner_lock_set) {
+                                                              std::string_view owner_lock_set,
+                                                              const LockCaller& caller) {
   const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
   if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
-  Result<LockManager::Attempted> attempted = manager().try_acquire(requests, owner_lock_set);
+  Result<LockManager::Attempted> attempted = manager().try_acquire(requests, owner_lock_set, caller);
   if (!attempted) return std::unexpected(to_lock_error(attempted.error()));
   const auto* const lock_set = std::get_if<LockSetRef>(&*attempted);
   if (lock_set != nullptr && !prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
   return *std::move(attempted);
+}
+
+ClientError ClientLocks::report_timeout(const LockConflict& conflict, int64_t waited_ms,
+                                        const LockCaller& caller) const {
+  return with_conflicting_owner(to_lock_error(manager().report_timeout(conflict, waited_ms, caller)), conflict.owner);
+}
+
+ClientResult<LockSetRef> ClientLocks::adopt(const LockHandoff& handoff, const LockCaller& caller) const {
+  Result<LockSetRef> adopted = manager().adopt(handoff, caller);
+  if (adopted) return *std::move(adopted);
+  const bool needs_recovery = rules().is_from_0_5_3() && adopted.error().code == ErrorCode::not_found;
+  if (needs_recovery) return fail_with("HandoffRecoveryRequired", adopted.error().message);
+  return std::unexpected(to_lock_error(adopted.error()));
 }
 
 ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std::vector<Target>& targets, ClientOp op,
@@ -150,10 +175,11 @@ ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std:
     if (!covered) return std::unexpected(to_client_error(covered.error(), "", ClientOp::other));
     return *std::move(covered);
   }
-  auto guard = manager().hold(std::move(requests), timeout_ms_);
+  std::string blocker;
+  auto guard = manager().hold(std::move(requests), timeout_ms_, {.account_id = ctx.account}, &blocker);
   // With the `memory` provider, create the directory markers of an object store here. With `filesystem`, they were
   // created together with the lock files. Other backends get their directories later, from the mutation itself.
-  if (guard && make_parents && !in_redis_ && locks_.file_store() == nullptr) {
+  if (guard && make_parents && creates_directories() && locks_.file_store() == nullptr) {
     for (const auto& [location, tree] : targets) {
       if (auto marked = make_marker_parents(*location->mount.file_system, ctx, location->in_mount()); !marked) {
         return std::unexpected(to_client_error(marked.error(), location->plugin(), op));
@@ -167,7 +193,7 @@ ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std:
   if (!make_parents && guard.error().code == ErrorCode::not_found) {
     guard.error().message = (op == ClientOp::rename ? first.in_mount() : first.path).text();
   }
-  return std::unexpected(to_client_error(guard.error(), first.plugin(), op));
+  return std::unexpected(with_conflicting_owner(to_client_error(guard.error(), first.plugin(), op), blocker));
 }
 
 }  // namespace ragfs::openviking

@@ -6,7 +6,7 @@
 // - `memory`: only in memory.
 // - `cache`: in Redis. Such a lock creates no directories.
 // OpenViking relies on the directories that upstream creates for its lock files (lock_directories.h). A lock that is
-// only in memory therefore creates them too.
+// only in memory therefore creates them too, in the versions in which upstream's does (lock_protocol.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -41,14 +41,18 @@ class ClientLocks {
 
   // The lock sets of this process. A child of fork() starts without any.
   LockManager& manager() const { return locks_.manager(); }
+  const LockProtocol& rules() const { return locks_.rules(); }
   // Returns the request for a lock set on `path`, and with `tree` on its subtree. Asks no object store.
   ClientResult<LockRequest> request_for(std::string_view path, bool tree);
   // As in LockManager. For a lock that is only in memory, they also take the SoleWriterLock, if there is one, and
   // create the directory in which upstream would put the lock file.
   ClientResult<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
-                                   std::string_view owner_lock_set);
+                                   std::string_view owner_lock_set, const LockCaller& caller = {});
   ClientResult<LockManager::Attempted> try_acquire(const std::vector<LockRequest>& requests,
-                                                   std::string_view owner_lock_set);
+                                                   std::string_view owner_lock_set, const LockCaller& caller = {});
+  // Counts the conflict, and returns the error for a caller that stops retrying try_acquire().
+  ClientError report_timeout(const LockConflict& conflict, int64_t waited_ms, const LockCaller& caller) const;
+  ClientResult<LockSetRef> adopt(const LockHandoff& handoff, const LockCaller& caller) const;
 
   struct Target {
     const ResolvedPath* location;
@@ -65,6 +69,7 @@ class ClientLocks {
   // Errors: an ancestor is a file; a timeout or network error while creating directory markers.
   ClientResult<void> make_lock_dir(const LockRequest& request);
   bool has_lock_file(const std::string& path) const;
+  bool creates_directories() const { return !in_redis_ && !rules().has_logical_paths(); }
   // The further steps of acquire().
   ClientResult<void> prepare_paths(std::vector<LockRequest> requests);
   ClientResult<void> prepare_or_release(const LockSetRef& lock_set);

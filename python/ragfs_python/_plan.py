@@ -61,7 +61,9 @@ def named(changes: list[str] | tuple[str, ...]) -> str:
 
 def _borrows_provider(provider: str, release: Release) -> bool:
     """Whether the lender manages the locks of this provider, even if we know all of its lock methods."""
-    if provider in ("filesystem", "memory", "cache"):
+    if provider in ("filesystem", "memory"):
+        return False
+    if provider == "cache":
         return release[:3] > _LAST_OWN
     return bool(release)
 

@@ -50,6 +50,7 @@ class KnownLockFiles final : public LockFileCache {
                                        LockSource source) override;
   Replacement begin_replacement(PathView file) override;
   void forget_token(PathView file) override;
+  bool trusts_log() const override { return mount_.trusts_log(); }
   bool is_new(PathView file) const override;
   std::optional<std::optional<FileKind>> last_known_kind(PathView path) const override;
 

@@ -36,12 +36,6 @@ class ForeignLocks {
   // Returns for each request the trees that contain its path, the outermost first. Errors: those of the storage.
   virtual Result<std::vector<std::vector<ForeignTree>>> find(const Context& ctx,
                                                              std::span<const PathLockRequest> requests) = 0;
-  // Returns the roots of the trees below `dir`, which must not be in a tree itself. Lists all directories below it.
-  // Errors: those of the storage.
-  virtual Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) = 0;
-  // Returns the object that locks such roots with lock files. It has our own paths, because a tree lock's file has a
-  // fixed name, and any lock file below it is a conflict.
-  virtual std::shared_ptr<PathLocks> locks_of_roots() const = 0;
 };
 
 }  // namespace ragfs

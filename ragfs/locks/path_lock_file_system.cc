@@ -57,10 +57,6 @@ const ForeignTree* PathLockFileSystem::Guard::tree_of(PathView path) const {
   return found == foreign.end() ? nullptr : &found->tree;
 }
 
-Result<FileLockStore::Removal> PathLockFileSystem::Guard::begin_removal_below(PathView dir) const {
-  return below ? below->tree.locks->begin_removal(dir) : FileLockStore::Removal();
-}
-
 bool PathLockFileSystem::has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const {
   if (locks_->file_store() != nullptr) return true;
   if (foreign_ == nullptr) return false;
@@ -89,14 +85,12 @@ Result<PathLockFileSystem::Guard> PathLockFileSystem::lock_with_foreign(const Co
   std::vector<PathLockRequest> own_requests;
   // By the root of the tree and its nesting, so that all mutations lock the trees in the same order.
   std::map<std::pair<Path, size_t>, std::pair<ForeignTree, std::vector<PathLockRequest>>> trees;
-  std::optional<PathView> outer_dir;  // a mutation locks at most one subtree
   RAGFS_ASSIGN_OR_RETURN(const auto found, foreign_->find(ctx, requests));
   for (size_t i = 0; i < requests.size(); ++i) {
     std::span<const ForeignTree> enclosing = found[i];
     const bool is_subtree = requests[i].kind == PathLockKind::subtree;
     // A second lock file for the same path would conflict with the first.
     if (enclosing.empty() || locks_->file_store() == nullptr) own_requests.push_back(requests[i]);
-    if (enclosing.empty() && is_subtree) outer_dir = requests[i].path;
     if (enclosing.empty()) continue;
     if (enclosing.back().needs_own_mount && !is_subtree && purpose != Purpose::removal) {
       return fail_without_own_mount(requests[i].path);
@@ -111,26 +105,11 @@ Result<PathLockFileSystem::Guard> PathLockFileSystem::lock_with_foreign(const Co
   }
   RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard own, lock_own(ctx, own_requests, make_parents));
   Guard guard{std::move(own)};
-  // If our own lock of the directory is a lock file, it has already searched for all lock files below it.
-  if (outer_dir && locks_->file_store() == nullptr) {
-    RAGFS_RETURN_IF_ERROR(lock_trees_below(ctx, *outer_dir, guard));
-  }
   for (const auto& [tree, in_tree] : trees | std::views::values) {
     RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard held, hold_lock_files(ctx, in_tree, make_parents, &tree));
     guard.foreign.push_back({tree, std::move(held)});
   }
   return guard;
-}
-
-Result<void> PathLockFileSystem::lock_trees_below(const Context& ctx, PathView dir, Guard& guard) {
-  RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> roots, foreign_->find_below(ctx, dir));
-  if (roots.empty()) return {};
-  std::vector<PathLockRequest> requests;
-  for (const Path& root : roots) requests.push_back({root, PathLockKind::subtree});
-  const ForeignTree ours{.locks = foreign_->locks_of_roots()};
-  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard held, hold_lock_files(ctx, requests, /*make_parents=*/false, &ours));
-  guard.below.emplace(Guard::Foreign{ours, std::move(held)});
-  return {};
 }
 
 Result<PathLocks::Guard> PathLockFileSystem::lock_own(const Context& ctx, std::span<const PathLockRequest> requests,
@@ -169,7 +148,6 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
 FlaggedResult<void> PathLockFileSystem::remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
                                                       const VersionCondition& condition) {
   const ForeignTree* const tree = guard.tree_of(path);
-  RAGFS_ASSIGN_OR_RETURN(const auto removal_below, guard.begin_removal_below(path));
   if (tree == nullptr) return locks_->remove(*inner_, guard.bound(ctx), path, recursive, condition);
   RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree->translate(path));
   return tree->locks->remove(*inner_, guard.bound(ctx), path, recursive, condition, locked_as.view());
@@ -258,7 +236,6 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   const ForeignTree& tree = guard.tree_of(from) != nullptr ? *guard.tree_of(from) : own;
   RAGFS_ASSIGN_OR_RETURN(const Path locked_as, tree.translate(from));
   RAGFS_ASSIGN_OR_RETURN(auto removal, tree.locks->begin_removal(locked_as));
-  RAGFS_ASSIGN_OR_RETURN(auto removal_below, guard.begin_removal_below(from));
   FlaggedResult<void> renamed = inner_->rename(guard.bound(ctx), from, to, condition);
   if (!renamed) return renamed;
   // Delete the moved lock files. One that has left a foreign tree is out of the reach of that tree's locks.
@@ -267,7 +244,6 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   } else if (kind == PathLockKind::subtree) {
     remove_directory_lock(*table_, to);
   }
-  removal_below.renamed_to(to);
   return renamed;
 }
 

@@ -66,14 +66,9 @@ class PathLockFileSystem final : public FileSystemWrapper {
     }
     // Returns the tree of another program in which `path` is locked, or nullptr.
     const ForeignTree* tree_of(PathView path) const;
-    // As PathLocks::begin_removal(), for the lock files of `below`.
-    Result<FileLockStore::Removal> begin_removal_below(PathView dir) const;
 
     PathLocks::Guard own;
     std::vector<Foreign> foreign = {};
-    // The roots of the trees below a locked directory. bound() omits them, because the backend would take their locks
-    // as proof that all writers of that directory are excluded.
-    std::optional<Foreign> below = {};
   };
 
   // A copy creates the parents of its target, so its lock files get their missing parent directories too.
@@ -87,8 +82,6 @@ class PathLockFileSystem final : public FileSystemWrapper {
   // The part of lock() that uses this instance's own PathLocks.
   Result<PathLocks::Guard> lock_own(const Context& ctx, std::span<const PathLockRequest> requests, bool make_parents);
   Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, Purpose purpose);
-  // Sets guard.below if `dir`, which is in no tree of another program, contains such trees.
-  Result<void> lock_trees_below(const Context& ctx, PathView dir, Guard& guard);
   // Removes `path`, which `guard` has locked.
   FlaggedResult<void> remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
                                     const VersionCondition& condition);

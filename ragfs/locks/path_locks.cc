@@ -23,10 +23,10 @@ std::vector<LockRequest> to_lock_requests(std::span<const PathLockRequest> reque
 
 }  // namespace
 
-PathLocks::State::State(const PathLocksConfig& config, int64_t started_ns)
+PathLocks::State::State(const PathLocksConfig& config, int64_t started_ns, const LockProtocol& rules)
     : store(config.make_store ? config.make_store() : nullptr),
       files(dynamic_cast<FileLockStore*>(store.get())),
-      manager(config.expire_ms, store.get(), config.on_lock_set, started_ns) {}
+      manager(config.expire_ms, store.get(), config.on_lock_set, started_ns, rules) {}
 
 PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
@@ -43,6 +43,11 @@ void PathLocks::wait_for_orphans() {
   started_ns_ = Clock::system().wall_ns();
 }
 
+void PathLocks::follow(const LockProtocol& rules) {
+  RAGFS_DCHECK(state_.load() == nullptr);
+  rules_ = rules;
+}
+
 PathLocks::State& PathLocks::state() {
   State* current = state_.load();
   if (current != nullptr) return *current;
@@ -55,7 +60,7 @@ PathLocks::State& PathLocks::state() {
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }
-  auto created = std::make_unique<State>(config_, started_ns_);
+  auto created = std::make_unique<State>(config_, started_ns_, rules_);
   // If another thread has published its state first, `created` is discarded.
   return state_.compare_exchange_strong(current, created.get()) ? *created.release() : *current;
 }

@@ -44,6 +44,9 @@ class PathLocks {
   // wait beyond their timeout until the killed process's tokens expire (lock_timeout.h). Call it before the first lock
   // is taken.
   void wait_for_orphans();
+  // Selects the rules of a version of OpenViking. Call it before the first lock is taken.
+  void follow(const LockProtocol& rules);
+  const LockProtocol& rules() const { return rules_; }
 
   // Returns the LockManager, and creates it on first use. That first call waits until the locks that hold() has granted
   // without the LockManager are released. The caller must therefore not own the result of such a hold(), or it would
@@ -92,7 +95,7 @@ class PathLocks {
 
  private:
   struct State {
-    State(const PathLocksConfig& config, int64_t started_ns);
+    State(const PathLocksConfig& config, int64_t started_ns, const LockProtocol& rules);
     const std::unique_ptr<LockStore> store;
     FileLockStore* const files;  // `store`, if it has that type
     LockManager manager;
@@ -101,6 +104,7 @@ class PathLocks {
 
   const PathLocksConfig config_;
   int64_t started_ns_ = 0;  // the wall clock time of wait_for_orphans(), or 0 if it was not called
+  LockProtocol rules_;
   PathLockTable queue_;
   LockWaitStats queue_waits_;
   std::atomic<uint64_t> queue_refusals_{0};

@@ -24,6 +24,7 @@
 #include "ragfs/runtime/caching/reopening_file_system.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/setup/mirrors.h"
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/runtime/setup/provider_descriptor.h"
@@ -59,8 +60,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
   if (takes_openviking_locks(config)) {
-    self.openviking_locks_ =
-        std::make_shared<OpenVikingLocks>(self, self.mounts_.table(), self.mounts_.shared_backends());
+    self.openviking_locks_ = std::make_shared<OpenVikingLocks>(self);
     self.build_top();
   }
   // An ov.conf selects such a provider only if it enables the cache of OpenViking's own module.
@@ -236,7 +236,11 @@ Result<void> Instance::publish(const OpenedMount& mount, const std::optional<Res
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
   if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
   files = with_mirrors(std::move(files), mirrors);
-  if (mount.writer_lock != nullptr) files = with_writer_lock(std::move(files), mount.writer_lock);
+  if (const Result<void> visible = check_locks_are_visible(config_.pathlock); !visible) {
+    files = with_writer_check(std::move(files), [visible](Deadline /*deadline*/) { return visible; });
+  } else if (mount.writer_lock != nullptr) {
+    files = with_writer_check(std::move(files), std::bind_front(&SoleWriterLock::acquire, mount.writer_lock));
+  }
   cache()->add(mount);
   Result<void> added = mounts_.add(mount, std::move(files), mirrors, upstream_cache_);
   if (!added) cache()->remove(*mount.cache);
@@ -268,6 +272,7 @@ Result<void> Instance::unmount(PathView path) {
 }
 
 Result<void> Instance::acquire_writer_locks(PathView path, Deadline deadline) const {
+  RAGFS_RETURN_IF_ERROR(check_locks_are_visible(config_.pathlock));
   if (!config_.pathlock.refuses_second_writer) return {};
   for (const auto& lock : mounts_.writer_locks(path)) RAGFS_RETURN_IF_ERROR(lock->acquire(deadline));
   return {};
@@ -383,7 +388,6 @@ std::vector<std::string> Instance::backend_warnings() const {
 Instance::~Instance() {
   constexpr int64_t kTimeoutMs = 1'000;
   locks_->shut_down();  // before the cache closes, because lock files may be removed through it
-  if (openviking_locks_ != nullptr) openviking_locks_->locks_of_roots()->shut_down();
   (void)close(Deadline::in_ms(kTimeoutMs));
   Mirror::stop(mirrors());
   wait_for_late_requests();  // of the writes after an earlier close()

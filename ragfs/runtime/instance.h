@@ -104,7 +104,8 @@ class Instance {
   // Calls in progress finish on the old mount. Errors: mount_point_not_found.
   Result<void> unmount(PathView path);
   // Makes this process the only writer of `path` and the mounts below it, if the path locks need that. Each mutation
-  // does so itself; this is for work that reads first. Errors: those of SoleWriterLock::acquire().
+  // does so itself; this is for work that reads first. Errors: those of SoleWriterLock::acquire() and
+  // check_locks_are_visible().
   Result<void> acquire_writer_locks(PathView path, Deadline deadline) const;
   // The steps that revalidate the cached objects which the previous holder of these locks may have changed.
   CacheRefresh refresh_of(const std::vector<LockRequest>& requests) const;

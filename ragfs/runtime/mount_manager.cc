@@ -34,11 +34,8 @@ std::shared_ptr<FileSystem> lock_storage_of(const OpenedMount& mount, std::share
   auto on_created = [upstream = std::move(upstream)] {
     if (upstream != nullptr) upstream->invalidate_after_mutation();
   };
-  auto is_free = [cache = mount.cache](PathView path) {
-    return cache != nullptr && cache->is_free_of_lock_files(path);
-  };
   return std::make_shared<LocalLockStorage>(
-      backend, root->fd(), [root] { return root->changes(); }, std::move(on_created), std::move(is_free));
+      backend, root->fd(), [root] { return root->changes(); }, std::move(on_created));
 }
 
 }  // namespace

@@ -54,24 +54,24 @@ void unlock_and_close(std::vector<OwnedFd>& directories) {
 
 class SoleWriterFileSystem final : public ForwardingFileSystem<SoleWriterFileSystem> {
  public:
-  SoleWriterFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<SoleWriterLock> lock)
-      : ForwardingFileSystem(std::move(inner)), lock_(std::move(lock)) {}
+  SoleWriterFileSystem(std::shared_ptr<FileSystem> inner, AdmitWriter admit)
+      : ForwardingFileSystem(std::move(inner)), admit_(std::move(admit)) {}
 
  private:
   friend ForwardingFileSystem;
 
   auto forward(Operation operation, const Context& ctx, const auto& call) -> decltype(call(*inner_)) {
-    if (is_mutation(operation)) RAGFS_RETURN_IF_ERROR(lock_->acquire(ctx.deadline));
+    if (is_mutation(operation)) RAGFS_RETURN_IF_ERROR(admit_(ctx.deadline));
     return call(*inner_);
   }
   auto forward_batch(Operation operation, const Context& ctx, size_t count, const auto& call) {
     using Results = decltype(call(*inner_));
-    const Result<void> ready = is_mutation(operation) ? lock_->acquire(ctx.deadline) : Result<void>();
+    const Result<void> ready = is_mutation(operation) ? admit_(ctx.deadline) : Result<void>();
     if (!ready) return Results(count, typename Results::value_type(std::unexpected(ready.error())));
     return call(*inner_);
   }
 
-  const std::shared_ptr<SoleWriterLock> lock_;
+  const AdmitWriter admit_;
 };
 
 }  // namespace
@@ -141,8 +141,8 @@ void SoleWriterLock::close_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
   locked_.clear();  // an unlock would also end the parent's lock
 }
 
-std::shared_ptr<FileSystem> with_writer_lock(std::shared_ptr<FileSystem> files, std::shared_ptr<SoleWriterLock> lock) {
-  return std::make_shared<SoleWriterFileSystem>(std::move(files), std::move(lock));
+std::shared_ptr<FileSystem> with_writer_check(std::shared_ptr<FileSystem> files, AdmitWriter admit) {
+  return std::make_shared<SoleWriterFileSystem>(std::move(files), std::move(admit));
 }
 
 }  // namespace ragfs

@@ -10,6 +10,7 @@
 #include <sys/types.h>
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -54,7 +55,9 @@ class SoleWriterLock {
   ForkGuard fork_guard_{[this] { close_in_child(); }};
 };
 
-// Returns `files` with a layer that acquires `lock` before each mutation.
-std::shared_ptr<FileSystem> with_writer_lock(std::shared_ptr<FileSystem> files, std::shared_ptr<SoleWriterLock> lock);
+// Returns `files` with a layer that calls `admit`, such as SoleWriterLock::acquire(), before each mutation. The
+// mutation fails with its error.
+using AdmitWriter = std::function<Result<void>(Deadline)>;
+std::shared_ptr<FileSystem> with_writer_check(std::shared_ptr<FileSystem> files, AdmitWriter admit);
 
 }  // namespace ragfs

@@ -6,6 +6,7 @@ Running this file starts the process. Tests start and control it through the Pee
 import asyncio
 import contextlib
 import ctypes
+import importlib
 import itertools
 import os
 import pickle
@@ -42,6 +43,18 @@ class Turn(NamedTuple):
     left: int  # the same at the end
 
 
+def read_turns(record: os.PathLike) -> list[Turn]:
+    with open(record) as file:
+        return [Turn(*map(int, line.split())) for line in file]
+
+
+def check_turns(turns: list[Turn]) -> None:
+    """`turns` are those of all processes, in the order of their starts."""
+    for earlier, later in itertools.pairwise(turns):
+        assert earlier.end_ns < later.start_ns, "two processes held conflicting locks"
+        assert earlier.left == later.found, "an increment was lost"
+
+
 class PeerError(Exception):
     """An exception raised in the peer process. The text is "Class: message"."""
 
@@ -50,13 +63,20 @@ class Peer:
     """Forwards method calls to Scripts or to the client. `pathlock_*` methods omit the prefix and `ctx`."""
 
     def __init__(
-        self, mounts: dict, sections: dict, module=OURS, config: dict | None = None, has_own_pids: bool = False
+        self,
+        mounts: dict,
+        sections: dict,
+        module=OURS,
+        config: dict | None = None,
+        has_own_pids: bool = False,
+        release: tuple = (),
     ):
+        """With `release`, our extension follows the lock rules of that OpenViking, such as (0, 6, 0)."""
         command = [*(NEW_PID_NAMESPACE if has_own_pids else []), sys.executable, __file__]
         self.process = subprocess.Popen(
             command, env={**os.environ, **worker_env(module, config)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
-        self.send("open", mounts, sections)
+        self.send("open", mounts, sections, release)
         try:
             self.receive()
         except PeerError:
@@ -109,11 +129,17 @@ def lease_ctx(lease: dict) -> dict:
 class Scripts:
     """Sequences of calls that run inside the peer."""
 
-    def open(self, mounts: dict, sections: dict) -> None:
+    def open(self, mounts: dict, sections: dict, release: tuple) -> None:
         stand_in.install()
         import ragfs_python
 
-        self.client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", **sections})
+        config = {"service_name": "t", **sections}
+        if release:
+            self.client = importlib.import_module("ragfs_python._native").Client(
+                config=config, openviking_release=release
+            )
+        else:
+            self.client = ragfs_python.RAGFSBindingClient(config=config)
         self.conflict = sys.modules["openviking.storage.errors"].LockAcquisitionError
         for path, (plugin, parameters) in mounts.items():
             self.client.mount(plugin, path, parameters)
@@ -125,6 +151,43 @@ class Scripts:
             return await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": kind}], timeout_s)
 
         return asyncio.run(wait())
+
+    def reacquire(self, handoff: dict) -> dict:
+        """Locks the paths of a handoff again, as OpenViking does after a failed adoption."""
+
+        async def wait():
+            return await self.client.pathlock_reacquire_batch_async({}, handoff["covered_paths"], handoff["owner_id"])
+
+        return asyncio.run(wait())
+
+    def conflicting_owners(self, path: str) -> list:
+        """Returns whom a blocking lock, an awaited lock and a write of `path` name as the cause of their conflict."""
+        owners = []
+        for call in (
+            lambda: self.client.pathlock_acquire_exact({}, path),
+            lambda: self.acquire(path, "exact"),
+            lambda: self.client.write(path, b""),
+        ):
+            try:
+                call()
+            except self.conflict as error:
+                owners.append(error.conflicting_owner)
+        return owners
+
+    def observe_while_waiting(self, path: str, accounts: list) -> list:
+        """The first account locks `path`, and the second waits for it. Returns the report of each account."""
+        contexts = [{"account_id": account} for account in accounts]
+
+        async def observe():
+            lease = self.client.pathlock_acquire_exact(contexts[0], path)
+            waiter = self.client.pathlock_acquire_batch_async(contexts[1], [{"path": path, "kind": "tree"}], TIMEOUT_S)
+            assert wait_until(lambda: self.client.pathlock_observe()["waiting_locks"] == 1)
+            reports = [self.client.pathlock_observe(ctx, True) for ctx in contexts]
+            self.client.pathlock_release({}, lease)
+            self.client.pathlock_release({}, await waiter)
+            return reports
+
+        return asyncio.run(observe())
 
     def try_acquire(self, paths: list, kind: str, delay_s: float = 0.0) -> dict | None:
         time.sleep(max(delay_s, 0))
@@ -159,9 +222,10 @@ class Scripts:
             self.client.write(counter, b"%d" % (number + 1), ctx=lease_ctx(lease))
             self.client.pathlock_release({}, lease)
 
-    def take_turns(self, record: os.PathLike, stop: os.PathLike, first: int) -> None:
+    def take_turns(self, record: os.PathLike, stop: os.PathLike, first: int, removes: bool = True) -> None:
         """Increments COUNTER until `stop` exists. Appends the fields of each Turn to `record`, as one line."""
-        for paths, kind, action in itertools.islice(itertools.cycle(TURNS), first, None):
+        turns = [turn for turn in TURNS if removes or turn[2] != "removal"]
+        for paths, kind, action in itertools.islice(itertools.cycle(turns), first, None):
             while not (lease := self.try_acquire(paths, kind, random.uniform(0, 0.05))):
                 pass
             start_ns, found = time.monotonic_ns(), 0

@@ -1,7 +1,7 @@
 // LockOracle: compares the results of path-lock calls with the contents of a simulated bucket.
 //
-// A lock "has a token" if one of the two lock files of its path names its owner, and has the lock's kind or a stronger
-// one. The token is "live" until it expires. The oracle reports these violations:
+// A lock "has a token" if one of the two lock files of its path names its owner and holder, and has the lock's kind or
+// a stronger one. The token is "live" until it expires. The oracle reports these violations:
 // - overlap: a lock is granted, or passes a check, while a conflicting lock of another owner is held with a live token.
 // - missed loss: a check passes, although the token was absent or another process's adoption during the whole check.
 //   Or it passes although a slow renewal has created the file again after the token had expired.
@@ -39,6 +39,7 @@ class LockOracle {
     int64_t began_ns = 0;            // of the acquisition; 0 after an adoption, which does not search
     bool is_mutex = false;           // only an exact lock of a directory
     int64_t searched_ns = began_ns;  // a nested lock relies on the search of its outer lock
+    std::string holder_id = {};      // "" if any token of the owner counts
     bool is_held = true;
     bool was_recreated = false;
     std::vector<bool> has_token = {};         // for each lock
@@ -78,9 +79,11 @@ class LockOracle {
   void check_for_leaks(const std::set<std::string>& owners, int64_t ended_ns) {
     for (const auto& [key, content] : bucket_.objects) {
       const Result<LockToken> token = parse_lock_token(content);
-      if (!token || token->time_ns < ended_ns || !owners.contains(token->owner)) continue;
+      if (!token || token->time_ns < ended_ns) continue;
+      const std::string owner(token->has_holder() ? token->owner_id() : token->owner);
+      if (!owners.contains(owner)) continue;
       // The sender of a handoff cannot tell that its renewal has crossed both the adoption and the release.
-      if (!recreated_.contains(token->owner)) report("leak", key);
+      if (!recreated_.contains(owner)) report("leak", key);
     }
   }
 
@@ -148,9 +151,12 @@ class LockOracle {
     for (const std::string& file : {directory_lock_path(lock.path), sidecar_lock_path(lock.path)}) {
       const std::optional<std::string> text = bucket_.content_of(key_of_path(file));
       if (!text) continue;
-      const LockToken token = parse_lock_token(*text).value();
-      if (token.owner_id() != holding.owner || (lock.tree && !token.tree)) continue;
-      tokens.push_back({token, bucket_.writers[key_of_path(file)]});
+      const LockTokens all = parse_lock_tokens(*text).value();
+      for (const LockToken& token : all) {
+        if (token.owner_id() != holding.owner || (lock.tree && !token.tree)) continue;
+        if (!holding.holder_id.empty() && token.holder_id() != holding.holder_id) continue;
+        tokens.push_back({token, bucket_.writers[key_of_path(file)]});
+      }
     }
     return tokens;
   }
@@ -170,10 +176,10 @@ class LockOracle {
     }
   }
 
-  // Only an adopter adds a suffix to a token.
+  // Only an adopter adds a suffix to a token. If there are holders, it replaces the holder too.
   bool may_use(const Holding& holding, const LockRequest& lock) const {
     return std::ranges::any_of(tokens_of(holding, lock), [&](const StoredToken& stored) {
-      return stored.token.suffix().empty() || stored.writer == holding.process;
+      return stored.token.has_holder() || stored.token.suffix().empty() || stored.writer == holding.process;
     });
   }
 

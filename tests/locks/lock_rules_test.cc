@@ -297,6 +297,56 @@ TEST(LockSimulationOfAMutex, NoticesARemovalByUpstreamAtItsFirstCheck) {
   EXPECT_FALSE(LockScenario(kFixedSeed, LogKind::ring).removed_mutex_passes_its_check());
 }
 
+// Upstream's listing cache has hidden the outer lock, so upstream has locked the tree above it.
+TEST(LockSimulationOfANestedLock, SearchesItsAncestorsUnlessTheMountTrustsItsLog) {
+  LockWorld world(kFixedSeed, {});
+  SimulatedProcess process(world.bucket, world.logs, /*number=*/4, ProcessKind::fast,
+                           [](MountCacheConfig& mount) { mount.use.shared = true; });
+  LockManager& manager = process.locks.manager();
+  const LockSetRef outer = manager.acquire({of_lock_set("/m/a/d", false)}, 0, "").value();
+  world.bucket.put(SimulatedUpstream::kProcess, "/a/.path.ovlock",
+                   lock_token_text({"up", Clock::system().wall_ns(), true}));
+  for (const std::string& owner_lock_set : {outer.lease_ref, std::string()}) {
+    const Result<LockSetRef> nested = manager.acquire({of_lock_set("/m/a/d/f", false)}, 0, owner_lock_set);
+    ASSERT_FALSE(nested.has_value());
+    EXPECT_EQ(nested.error().code, ErrorCode::lock_conflict);
+  }
+}
+
+// The store ignores the condition of a DELETE, so the log must order the new holder with the release of the only other.
+TEST(LockSimulationOfHolders, AReleaseDoesNotDeleteAHolderThatJoinsMeanwhile) {
+  for (const int joiner : {0, 1}) {
+    LockWorld world(kFixedSeed, {.has_holders = true});
+    const LockWorld::Held first = world.acquire(0, {of_lock_set("/m/a/d", true)});
+    const LockHandoff handoff = world.describe_for_handoff(first);
+    LockWorld::Held second;
+    std::optional<Thread> job;
+    world.bucket.on_request = [&](const RequestEvent& event) {
+      if (event.verb != RequestEvent::Verb::erase || job) return;
+      job.emplace("job", [&] { second = world.recover(joiner, handoff); });
+      pass_ms(1'000);
+    };
+    world.release(first);
+    ASSERT_TRUE(job.has_value());
+    job->join();
+    EXPECT_TRUE(world.check(second));
+    EXPECT_FALSE(world.acquire_as_upstream(of_lock_set("/m/a/d/f", false)));
+    EXPECT_EQ(world.oracle.violations(), std::vector<std::string>());
+  }
+}
+
+TEST(LockSimulationOfHolders, AnExpiredHolderIsNotRevived) {
+  LockWorld world(kFixedSeed, {.has_holders = true});
+  const LockWorld::Held held = world.acquire(0, {of_lock_set("/m/a/d", true)});
+  world.stop_beyond_expiry(0);
+  pass_ms(kTokenLifetimeMs + 500);
+  const LockWorld::Held theirs = world.acquire_as_upstream(of_lock_set("/m/a/d/f", false));
+  ASSERT_TRUE(theirs);
+  world.release(theirs);
+  pass_ms(kTokenLifetimeMs);
+  EXPECT_FALSE(world.check(held));
+}
+
 TEST(LockSimulationOfRenewals, ChecksOfARenewedTokenSendNoRequest) {
   for (const LogKind log : {LogKind::ring, LogKind::leased}) {
     LockWorld world(kFixedSeed, {.log = log});

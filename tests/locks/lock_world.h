@@ -21,6 +21,8 @@ struct WorldConfig {
   EnforcedConditions conditions = EnforcedConditions::of_puts;
   LogKind log = LogKind::ring;
   std::array<ProcessKind, 3> kinds = {ProcessKind::fast, ProcessKind::fast, ProcessKind::searching};
+  // Upstream and the first two processes follow OpenViking 0.6.0. The third keeps the old rules, as the command does.
+  bool has_holders = false;
 };
 
 class LockWorld {
@@ -40,29 +42,35 @@ class LockWorld {
         bucket{.conditions = config.conditions,
                .only_fault = 0,
                .objects = {{"/a/d/f", "0"}, {"/a/d/g", "0"}, {"/a/e", "0"}}},
+        upstream(bucket, config.has_holders),
         logs(bucket, config.log),
         processes{{bucket, logs, 0, config.kinds[0]},
                   {bucket, logs, 1, config.kinds[1]},
-                  {bucket, logs, 2, config.kinds[2]}} {}
+                  {bucket, logs, 2, config.kinds[2]}} {
+    if (!config.has_holders) return;
+    for (const int process : {0, 1}) processes[process].locks.follow(LockProtocol({0, 6, 0}, "filesystem"));
+  }
   ~LockWorld() { bucket.on_request = nullptr; }
 
   LockManager& manager(int process) { return processes[process].locks.manager(); }
+  bool has_holders(int process) const { return processes[process].locks.rules().has_holders(); }
 
   // Joins the owner of `outer` unless that is nullptr.
-  Held acquire(int process, std::vector<LockRequest> locks, const Held& outer = nullptr, int64_t timeout_ms = 0) {
+  Held acquire(int process, std::vector<LockRequest> locks, const Held& outer = nullptr, int64_t timeout_ms = 0,
+               const LockCaller& caller = {}) {
     const int64_t began_ns = LockOracle::now_ns();
-    const auto lock_set = manager(process).acquire(locks, timeout_ms, outer ? outer->lock_set.lease_ref : "");
+    const auto lock_set = manager(process).acquire(locks, timeout_ms, outer ? outer->lock_set.lease_ref : "", caller);
     if (!lock_set) return nullptr;
-    const bool is_mutex = locks.size() == 1 && !locks[0].tree && lock_set->lock_paths[0].ends_with(kDirectoryLock);
-    return std::make_shared<HeldLocks>(oracle.on_granted({process, lock_set->owner_id, locks, began_ns, is_mutex}),
-                                       *lock_set);
+    const bool is_directory = lock_set->covered[0].hints.is_directory == true;
+    const bool is_mutex = locks.size() == 1 && !locks[0].tree && is_directory;
+    return granted({process, lock_set->owner_id, locks, began_ns, is_mutex}, *lock_set);
   }
 
   Held hold_automatic(int process, const std::string& path, bool tree) {
     const int64_t began_ns = LockOracle::now_ns();
     auto hold = manager(process).hold({{path, tree}}, /*timeout_ms=*/0);
     if (!hold) return nullptr;
-    const std::string owner = parse_lock_token(processes[process].bucket->sent().last_created).value().owner;
+    const std::string owner(parse_lock_token(processes[process].bucket->sent().last_created).value().owner_id());
     return std::make_shared<HeldLocks>(oracle.on_granted({process, owner, {{path, tree}}, began_ns}), LockSetRef(),
                                        *std::move(hold));
   }
@@ -155,7 +163,12 @@ class LockWorld {
   LockHandoff handoff_of(const Held& held) {
     oracle.on_offered(held->holding);
     const LockSetRef& lock_set = held->lock_set;
-    return {lock_set.lease_ref, lock_set.owner_id, lock_set.lock_paths, held->holding.locks};
+    LockHandoff handoff{lock_set.lease_ref, lock_set.owner_id, lock_set.lock_paths, held->holding.locks};
+    if (!has_holders(held->holding.process)) return handoff;
+    handoff.covered = deduplicated(handoff.covered);
+    handoff.handle_mode = "lock_path";
+    handoff.holder_id = lock_set.lease_ref;
+    return handoff;
   }
   LockHandoff describe_for_handoff(const Held& held) {
     (void)manager_of(held).describe_for_handoff(held->lock_set.lease_ref, held->lock_set.ownership_ref);
@@ -168,7 +181,11 @@ class LockWorld {
   Held adopt(int process, const LockHandoff& handoff) {
     const Result<LockSetRef> lock_set = manager(process).adopt(handoff);
     if (!lock_set) return nullptr;
-    return std::make_shared<HeldLocks>(oracle.on_granted({process, handoff.owner_id, handoff.covered}), *lock_set);
+    return granted({process, handoff.owner_id, handoff.covered}, *lock_set);
+  }
+  // Locks the paths of a handoff anew, as OpenViking does after a failed adoption.
+  Held recover(int process, const LockHandoff& handoff) {
+    return acquire(process, handoff.covered, /*outer=*/nullptr, /*timeout_ms=*/0, {.owner_id = handoff.owner_id});
   }
 
   // These two fill the table of lock files, and the cache.
@@ -189,6 +206,10 @@ class LockWorld {
   }
 
  private:
+  Held granted(LockOracle::Holding holding, const LockSetRef& lock_set) {
+    holding.holder_id = lock_set.covered.front().holder_id;
+    return std::make_shared<HeldLocks>(oracle.on_granted(std::move(holding)), lock_set);
+  }
   LockManager& manager_of(const Held& held) { return manager(held->holding.process); }
 
   const DeterministicScheduler scheduler_;
@@ -197,7 +218,7 @@ class LockWorld {
  public:
   BucketState bucket;
   LockOracle oracle{bucket};
-  SimulatedUpstream upstream{bucket};
+  SimulatedUpstream upstream;
   SimulatedLogs logs;
   SimulatedProcess processes[3];
 };

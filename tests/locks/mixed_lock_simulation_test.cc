@@ -14,7 +14,7 @@ namespace {
 class MixedLockSimulation : public testing::TestWithParam<std::tuple<EnforcedConditions, LogKind>> {
  protected:
   // Runs at least `seeds` seeds, and more until each of `required_` has occurred. A seed selects one of `mixes`.
-  void simulate(uint64_t seeds, const std::vector<std::array<ProcessKind, 3>>& mixes) {
+  void simulate(uint64_t seeds, const std::vector<std::array<ProcessKind, 3>>& mixes, bool has_holders = false) {
     const auto [conditions, log] = GetParam();
     if (conditions == EnforcedConditions::of_puts) required_.emplace_back("recreated lock files");
     if (conditions != EnforcedConditions::none) {
@@ -26,7 +26,7 @@ class MixedLockSimulation : public testing::TestWithParam<std::tuple<EnforcedCon
          ++seed) {
       ASSERT_LT(seed - first_seed, seeds + 500) << fmt::format("an event never occurs: {}", counts_);
       const std::vector<std::string> violations =
-          RandomLockRun(seed, {conditions, log, mixes[seed % mixes.size()]}, counts_).run();
+          RandomLockRun(seed, {conditions, log, mixes[seed % mixes.size()], has_holders}, counts_).run();
       EXPECT_TRUE(violations.empty()) << violations.front() << "; RAGFS_STRESS_SEED=" << seed;
     }
     fmt::print("{}\n", counts_);
@@ -63,6 +63,13 @@ TEST_P(MixedLockSimulation, FastProcessesExcludeEachOtherAndThoseThatSearchTheSt
   required_.insert(required_.end(), {"known absences", "known tokens", "known missing directories", "known kinds",
                                      "deletes of known tokens"});
   simulate(run_length(30, 2'000), {{fast, fast, fast}, {fast, fast, searching}, {fast, searching, uncached}});
+}
+
+TEST_P(MixedLockSimulation, HoldersExcludeEachOtherAndTheCommandAndOpenViking060) {
+  using enum ProcessKind;
+  required_.insert(required_.end(), {"known tokens", "deletes of known tokens", "files with several holders",
+                                     "recoveries", "recoveries beside another holder"});
+  simulate(run_length(10, 2'000), {{fast, fast, fast}, {fast, searching, uncached}}, /*has_holders=*/true);
 }
 
 // The oracle must demand nothing that the protocol of the lock files does not provide by itself.

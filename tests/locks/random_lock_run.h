@@ -24,7 +24,7 @@ class RandomLockRun {
  public:
   // Adds to `counts`, which must outlive the object.
   RandomLockRun(uint64_t seed, const WorldConfig& config, LockRunCounts& counts)
-      : world_(seed, config), counts_(counts) {}
+      : world_(seed, config), counts_(counts), has_holders_(config.has_holders) {}
 
   // Returns the violations.
   std::vector<std::string> run() {
@@ -99,12 +99,15 @@ class RandomLockRun {
     if (one_in(is_replacing ? 8 : 100)) pass_up_to_ms(1'500);
   }
 
+  // The command neither hands locks off nor adopts them.
+  bool runs_jobs(int process) const { return world_.has_holders(process) == has_holders_; }
+
   void take_turn(int process) {
     pass_up_to_ms(400);
     if (one_in(2)) world_.search(process, any_of(files_));
     if (one_in(3)) world_.list(process, one_in(2) ? "/m/a" : any_of(trees_));
     if (has_unlocked_removals_ && one_in(6)) remove_unlocked(process);
-    const Held held = !handoffs_.empty() && !one_in(3) ? adopt(process) : acquire(process);
+    const Held held = runs_jobs(process) && !handoffs_.empty() && !one_in(3) ? adopt(process) : acquire(process);
     if (!held) return pass_up_to_ms(has_stops_ && one_in(3) ? 15'000 : 500);
     for (uint64_t steps = random_u64() % 4; steps > 0 && held->holding.is_held; --steps) use(held);
     if (held->holding.is_held) finish(held);
@@ -145,8 +148,22 @@ class RandomLockRun {
     const LockHandoff handoff = handoffs_.front();
     if (!one_in(4)) handoffs_.pop_front();  // otherwise the job is delivered again
     const Held held = world_.adopt(process, handoff);
-    count("adoptions", held != nullptr);
+    if (!count("adoptions", held != nullptr) && has_holders_) recover(process, handoff);
     return held;
+  }
+
+  // The recovered job writes nothing, because the same job may be running in another process, under the same owner.
+  void recover(int process, const LockHandoff& handoff) {
+    const Held held = world_.recover(process, handoff);
+    if (!count("recoveries", held != nullptr)) return;
+    count("recoveries beside another holder", has_several_holders(held));
+    pass_up_to_ms(one_in(10) ? 12'000 : 2'000);
+    world_.check(held);
+    world_.release(held);
+  }
+
+  bool has_several_holders(const Held& held) {
+    return world_.bucket.content_of(key_of_path(held->lock_set.lock_paths.back())).value_or("").contains(',');
   }
 
   Held acquire(int process) {
@@ -180,6 +197,7 @@ class RandomLockRun {
     if (has_directory && one_in(3)) locks = {of_lock_set("/m/a/d/f", false)};
     const Held nested = world_.acquire(outer->holding.process, locks, one_in(4) ? nullptr : outer);
     if (!count("nested lock sets", nested != nullptr)) return;
+    count("files with several holders", has_several_holders(nested));
     const LockRequest& lock = nested->holding.locks.back();
     if (std::ranges::count(files_, lock.path) > 0) count("increments", world_.increment(nested, lock.path));
     pass_up_to_ms(1'000);
@@ -191,12 +209,12 @@ class RandomLockRun {
     world_.release(nested);
     const std::string left = world_.bucket.content_of(key_of_path(nested->lock_set.lock_paths.back())).value_or("");
     count("early releases", lock.path == "/m/a/d/f" && outer->holding.locks.front().path == "/m/a/d" &&
-                                left.starts_with(nested->holding.owner));
+                                left.contains(nested->holding.owner));
   }
 
   void finish(const Held& held) {
     const std::vector<LockRequest>& locks = held->holding.locks;
-    if (!held->automatic && one_in(4)) return hand_off(held);
+    if (!held->automatic && runs_jobs(held->holding.process) && one_in(4)) return hand_off(held);
     if (locks.front().tree && one_in(3)) {
       if (locks.size() == 1) {
         count("locked removals", world_.remove_locked(held, locks.front().path));
@@ -224,6 +242,7 @@ class RandomLockRun {
 
   LockWorld world_;
   LockRunCounts& counts_;
+  const bool has_holders_;
   const bool has_stops_ = one_in(3);
   const bool has_unlocked_removals_ = one_in(3);
   const bool has_log_faults_ = one_in(3);

@@ -171,6 +171,7 @@ class CountingLockFileCache final : public LockFileCache {
   }
   Replacement begin_replacement(PathView file) override { return inner_.begin_replacement(file); }
   void forget_token(PathView file) override { inner_.forget_token(file); }
+  bool trusts_log() const override { return inner_.trusts_log(); }
   bool is_new(PathView file) const override { return inner_.is_new(file); }
 
  private:

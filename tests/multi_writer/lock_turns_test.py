@@ -16,7 +16,7 @@ from failover_groups import SentinelGroup
 from harness.config import agfs_config
 from harness.hosts import Host
 from harness.levels import full
-from harness.lock_peer import COUNTER, TURNS, Peer, PeerError, Turn, lease_ctx
+from harness.lock_peer import COUNTER, TURNS, Peer, PeerError, Turn, check_turns, lease_ctx, read_turns
 from harness.nodes import new_s3_tree, port_of, wait_for
 from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below
@@ -83,9 +83,7 @@ class Group:
             peer.receive()
         turns = sorted(turn for number in range(len(self.peers)) for turn in self._turns(number))
         print(f"{len(turns)} turns, of which {sum(turn.left == 0 for turn in turns)} lost their lock after a removal")
-        for earlier, later in itertools.pairwise(turns):
-            assert earlier.end_ns < later.start_ns, "two processes held conflicting locks"
-            assert earlier.left == later.found, "an increment was lost"
+        check_turns(turns)
         stored = objects_below(self.minio, f"{self._tree[1]['prefix']}/a/d/")
         assert int(stored.get("counter", 0)) == turns[-1].left
 
@@ -102,7 +100,7 @@ class Group:
         wait_for(is_reached, lambda: f"the processes have not had {goals} turns", timeout_s=1200)
 
     def _turns(self, number: int) -> list[Turn]:
-        return [Turn(*map(int, line.split())) for line in (self._folder / str(number)).read_text().splitlines()]
+        return read_turns(self._folder / str(number))
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """`ragfs locks` lists the locks of other processes, wherever they are kept, and changes nothing."""
 
 import contextlib
+import hashlib
 import json
 import time
 
@@ -101,6 +102,59 @@ def test_locks_without_a_holder_are_stale(stack, tmp_path):
     assert [lock["state"] for lock in locks.values()] == ["stale"] * 4 and locks["/local/old"]["age_ms"] >= 700_000
     assert read_tree(site.storage) == before
     assert "not in any mount" in ragfs(*site.config, "locks", "/resources", code=1).stderr
+
+
+@pytest.mark.parametrize("place", ["disk", "redis"])
+def test_the_command_respects_and_lists_holders(place, stack, tmp_path, request):
+    redis = request.getfixturevalue("redis") if place == "redis" else None
+    site = Site(stack, tmp_path, "cache" if redis else "filesystem", redis)
+    now_ns, expired_ns = time.time_ns(), time.time_ns() - 700 * 10**9
+    tokens = {
+        "held": f"v2|job|first:E:{now_ns},second:T:{now_ns}",
+        "shrunk": f"v2|job|first:T:{expired_ns},second:E:{now_ns}",
+        "expired": f"v2|job|first:T:{expired_ns}",
+    }
+    for name, token in tokens.items():
+        path = f"/local/v2/{name}"
+        sidecar = f"v2/.exact.ovlock.{name}.{hashlib.sha1(path.encode()).hexdigest()[:16]}"
+        make_tree(site.storage, {f"v2/{name}/f": b"old", **({} if redis else {sidecar: token.encode()})})
+        if redis:
+            redis.cli("HSET", "{t}:ov:pathlock:scope:account:v2:tokens", path, token)
+    listed = {path: (lock["kind"], lock["state"], lock["holders"]) for path, lock in site.locks("/local/v2").items()}
+    assert listed == {
+        "/local/v2/held": ("tree", "held", ["first", "second"]),
+        "/local/v2/shrunk": ("exact", "held", ["first", "second"]),
+        "/local/v2/expired": ("tree", "stale", ["first"]),
+    }
+    _, row, *holders = succeeds(*site.config, "locks", "/local/v2/held").splitlines()
+    assert "job" in row.split() and [line.split() for line in holders] == [["holder", "first"], ["holder", "second"]]
+    for command in (("write", "/local/v2/held/f", "new"), ("rm", "-r", "/local/v2/shrunk")):
+        ragfs(*site.config, "--timeout", "1", *command, code=7)
+    for name in ("shrunk", "expired"):
+        succeeds(*site.config, "write", f"/local/v2/{name}/f", "new")
+    assert {*site.locks("/local/v2")} == {"/local/v2/held", "/local/v2/shrunk"}
+
+
+@pytest.mark.parametrize("provider", ["sqlite", "postgres"])
+def test_the_command_only_reads_if_the_locks_are_in_a_database(provider, tmp_path):
+    storage = make_tree(tmp_path / "viking", {"default/resources/d/f": b"old"})
+    settings = {"storage": {"workspace": str(tmp_path), "agfs": {"pathlock": {"provider": provider}}}}
+    (tmp_path / "ov.conf").write_text(json.dumps(settings))
+    config, d = ("-c", tmp_path / "ov.conf"), "/local/default/resources/d"
+    assert succeeds(*config, "cat", f"{d}/f") == "old"
+    before = read_tree(storage)
+    for command in (
+        ("write", f"{d}/f", "new"),
+        ("rm", "-r", d),
+        ("mv", d, f"{d}2"),
+        ("cp", f"{d}/f", f"{d}/g"),
+        ("mkdir", f"{d}/sub"),
+        ("import", make_tree(tmp_path / "source", {"new": b"new"}), d),
+        ("locks",),
+    ):
+        refused = ragfs(*config, *command, code=None)
+        assert refused.returncode != 0 and f"keeps its path locks in {provider}" in refused.stderr, refused
+    assert read_tree(storage) == before
 
 
 def test_an_unreachable_redis_is_an_error(stack, tmp_path, redis):

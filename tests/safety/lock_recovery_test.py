@@ -235,6 +235,33 @@ def test_a_holder_that_is_stopped_inside_a_renewal_loses_its_lock(store, minio, 
         assert other.read(F) == b"update"
 
 
+@pytest.mark.parametrize("store", ["localfs", "s3"], indirect=True)
+def test_a_tree_that_is_handed_off_after_its_removal_can_be_locked_anew(store):
+    sender, receiver = store.start(), store.start()
+
+    def remove_and_hand_off() -> dict:
+        sender.write(F, b"x")
+        lease = sender.acquire(D, "tree")
+        sender.rm(D, True, ctx=lease_ctx(lease))
+        assert receiver.try_acquire([D], "tree") is None
+        return hand_off(sender, lease)
+
+    handoff = remove_and_hand_off()
+    with pytest.raises(PeerError, match="is no longer owned by"):
+        receiver.adopt(handoff)
+    lease = receiver.acquire(D, "tree")
+    with pytest.raises(PeerError, match="is no longer owned by"):
+        sender.adopt(handoff)
+    receiver.release(lease)
+
+    lease = sender.adopt(remove_and_hand_off())
+    assert receiver.try_acquire([F], "exact") is None
+    sender.write(F, b"again", ctx=lease_ctx(lease))
+    sender.release(lease)
+    receiver.release(receiver.acquire(D, "tree"))
+    assert not store.lock_files()
+
+
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
 def test_a_surviving_worker_takes_over_nested_locks_and_the_guard(store, minio):
     def respond(request):

@@ -52,6 +52,7 @@ class Store:
         config: dict | None = None,
         mounts: dict | None = None,
         has_own_pids: bool = False,
+        release: tuple = (),
         **pathlock,
     ) -> Peer:
         pathlock = {**self.pathlock, **pathlock}
@@ -61,6 +62,7 @@ class Store:
             OURS if module == "ours" else upstream.directory(),
             config,
             has_own_pids,
+            release,
         )
         self.peers.append(peer)
         return peer

@@ -59,7 +59,7 @@ bool same_state(const struct stat& a, const struct stat& b) {
 }
 
 bool may_be_lock_file(const struct stat& status) {
-  constexpr off_t kMaxTokenBytes = 4096;
+  constexpr off_t kMaxTokenBytes = 256 * 1024;  // a lock file can have a token for each of 1,024 holders
   return S_ISREG(status.st_mode) && status.st_size <= kMaxTokenBytes;
 }
 

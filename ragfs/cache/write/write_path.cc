@@ -12,6 +12,7 @@
 #include "ragfs/cache/prefetch/prefetcher.h"
 #include "ragfs/cache/write/listing_update.h"
 #include "ragfs/cache/write/write_hints.h"
+#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/preparation.h"
@@ -341,7 +342,12 @@ Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, con
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                  std::string_view replacement, const VersionCondition& condition) {
   Write write(*this, ctx, plan_file(path));
-  return write.run(path, [&](const Context& locked) {
+  return write.run(path, [&](const Context& locked) -> FlaggedResult<bool> {
+    // A holder joins a lock file in this way (LockFileIo::join()). It must wait for a removal of that file by another
+    // process, whose DELETE may have no condition and would then remove the new token too.
+    if (locked.locks.intent != nullptr && is_lock_file_name(path.name())) {
+      RAGFS_RETURN_IF_ERROR(locked.locks.intent->make_exclusive(locked.deadline));
+    }
     return backend_.compare_and_write(locked, path, expected, replacement, condition);
   });
 }

@@ -18,6 +18,7 @@
 #include "ragfs/locks/manager/lock_names.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/setup/storage_profile.h"
 #include "ragfs/runtime/tree/openviking_locks.h"
 
@@ -42,7 +43,9 @@ class LockRows {
   // Add the locks of the processes first, because they reveal the names that lock files have simplified.
   void add_held(const ListedLock& lock, std::string_view path_in_process, int64_t pid) {
     paths_by_sidecar_[name_of(sidecar_lock_path(path_in_process))] = lock.path;
-    LockRow& row = rows_.try_emplace({lock.path, lock.owner}, LockRow{lock, pid}).first->second;
+    const auto [at, is_new] = rows_.try_emplace({lock.path, lock.owner}, LockRow{lock, pid});
+    LockRow& row = at->second;
+    if (!is_new) row.lock.holders.insert(row.lock.holders.end(), lock.holders.begin(), lock.holders.end());
     row.lock.tree = row.lock.tree || lock.tree;
     row.lock.held_ms = std::max(row.lock.held_ms, lock.held_ms);
   }
@@ -75,6 +78,7 @@ Result<void> add_locks_of(const AdminTarget& target, PathView path, Deadline dea
     const ListedLock lock{.path = own->text(),
                           .tree = item.at("tree").get<bool>(),
                           .owner = item.at("owner").get<std::string>(),
+                          .holders = item.value("holders", std::vector<std::string>()),
                           .held_ms = item.at("held_ms").get<int64_t>()};
     if (lock.concerns(path)) rows.add_held(lock, remote->text(), target.pid);
   }
@@ -188,6 +192,7 @@ Json lock_json(const LockRow& row) {
   item["kind"] = row.kind();
   item["state"] = row.state();
   item["owner"] = row.lock.owner;
+  if (!row.lock.holders.empty()) item["holders"] = row.lock.holders;
   item["age_ms"] = row.age_ms();
   if (row.lock.since_renewal_ms) item["since_renewal_ms"] = *row.lock.since_renewal_ms;
   if (row.pid != 0) item["pid"] = row.pid;
@@ -204,6 +209,8 @@ void print_lock_table(Console& console, const LockRows& rows) {
     print(row.kind(), row.state(), fmt::format("{}{} s", row.lock.held_ms ? "" : ">= ", row.age_ms() / 1000),
           row.pid == 0 ? "-" : std::to_string(row.pid), row.lock.owner.empty() ? "-" : console.name(row.lock.owner),
           console.name(row.lock.path) + (row.lock.is_path_exact ? "" : " (name simplified)"));
+    for (const std::string& holder : row.lock.holders)
+      console.line(fmt::format("{:>32}  {}", "holder", console.name(holder)));
   }
 }
 
@@ -224,6 +231,11 @@ ExitCode run_locks(Session& session, const std::string& raw_path) {
   }
   // --root does not say where the locks are, and OpenViking's default is lock files.
   if (!session.options().root.empty()) config->pathlock.provider = "filesystem";
+  if (!check_locks_are_visible(config->pathlock)) {
+    return console.report("locks", ErrorCode::not_supported,
+                          fmt::format("OpenViking keeps its path locks in {}; query its table of tokens instead",
+                                      config->pathlock.provider));
+  }
   const bool is_stored = config->pathlock.provider != "memory";
   const Result<std::vector<AdminTarget>> targets = TargetFinder(session).find();
   if (!targets) return console.report("locks", targets.error());

@@ -83,11 +83,6 @@ class DirectoryWatcher::Impl {
     }
   }
 
-  bool is_free_of_lock_files(PathView path) {
-    const Turn turn = try_take_turn();
-    return turn != nullptr && skip_helper_events() && tree_->is_free_of_lock_files(path);
-  }
-
   bool is_watching() const { return is_watching_; }
 
   void close_in_child() { events_.close(); }
@@ -399,8 +394,6 @@ DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { retu
 DirectoryWatcher::Progress DirectoryWatcher::try_catch_up() { return impl_->try_catch_up(); }
 
 void DirectoryWatcher::handle_own_events() { impl_->handle_own_events(); }
-
-bool DirectoryWatcher::is_free_of_lock_files(PathView path) { return impl_->is_free_of_lock_files(path); }
 
 bool DirectoryWatcher::is_watching() const { return impl_->is_watching(); }
 

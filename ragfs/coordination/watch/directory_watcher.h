@@ -80,9 +80,6 @@ class DirectoryWatcher {
   // Call this after a mutation. Handles the queued events on this thread, so that the next catch_up() need not wait
   // for the watcher's thread. Does nothing if there are many events, or if another thread is handling some.
   void handle_own_events();
-  // True if no lock file exists in `path` or in any of its ancestors. Does not wait, and makes no disk access, so it
-  // returns false whenever it cannot tell at once. Does not follow a symlink at `path`.
-  bool is_free_of_lock_files(PathView path);
   // Whether every directory is watched. Does not wait.
   bool is_watching() const;
   // Call this in a child of fork(). Afterwards, the object must be neither used nor destroyed.

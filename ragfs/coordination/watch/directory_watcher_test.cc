@@ -104,36 +104,6 @@ class DirectoryWatcherTest : public HostFixture {
   WatchOptions options;
 };
 
-TEST_F(DirectoryWatcherTest, KnowsWhichDirectoriesHaveLockFiles) {
-  for (const char* name : {"/old/below", "/new/below", "/free"}) make(name);
-  touch("/old/.path.ovlock");
-  std::filesystem::create_directory_symlink("old", root + "/link");
-  RecordingWatcher watcher(root, options);
-  // The answer is false while the watcher's thread has a round, so only a true one may be awaited.
-  const auto is_free = [&](std::string_view path) {
-    return watcher.watcher().is_free_of_lock_files(PathView::from_normal(path));
-  };
-  const auto becomes_free = [&](std::string_view path) {
-    const Deadline deadline = Deadline::in_ms(60'000);
-    while (!is_free(path) && !deadline.expired()) std::this_thread::yield();
-    return !deadline.expired();
-  };
-  ASSERT_TRUE(becomes_free("/new/below/f"));
-  for (const char* path : {"/old", "/old/below/f", "/link/f", "/missing/f"}) EXPECT_FALSE(is_free(path)) << path;
-
-  touch("/new/.exact.ovlock.below.0123456789abcdef");
-  EXPECT_FALSE(is_free("/new/below/f"));
-  EXPECT_TRUE(becomes_free("/free/f"));
-  std::filesystem::remove(root + "/new/.exact.ovlock.below.0123456789abcdef");
-  EXPECT_TRUE(becomes_free("/new/below/f"));
-
-  move("/old", "/free/moved");
-  EXPECT_FALSE(is_free("/free/moved/below/f"));
-  watcher.caught_up();
-  EXPECT_TRUE(becomes_free("/free/f"));
-  EXPECT_FALSE(is_free("/free/moved/below/f"));
-}
-
 TEST_F(DirectoryWatcherTest, ReportsChangesOfFilesButNotItsOwnHelperFiles) {
   make("/a");
   for (const char* name : {"/a/edited", "/a/removed", "/a/mode", "/a/old"}) touch(name);

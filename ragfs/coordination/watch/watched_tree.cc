@@ -164,10 +164,7 @@ Result<void> WatchedTree::queue_children(const Path& path, int fd) {
       const char type = record[offsetof(dirent64, d_type)];
       const char* const name = record + offsetof(dirent64, d_name);
       record += length;
-      if (type != DT_DIR && (type != DT_UNKNOWN || !has_type(fd, name, S_IFDIR))) {
-        if (is_lock_file_name(name)) lock_files_.add(watches_.at(path.text()), name);
-        continue;
-      }
+      if (type != DT_DIR && (type != DT_UNKNOWN || !has_type(fd, name, S_IFDIR))) continue;
       // join() rejects "." and "..", and paths that are too long to be read.
       if (Result<Path> child = Path::join(path, name)) unscanned_.push_back(std::move(*child));
     }
@@ -178,10 +175,7 @@ Result<void> WatchedTree::queue_children(const Path& path, int fd) {
 void WatchedTree::remove_watch(Watches::iterator watch) {
   const auto [first, last] = paths_.equal_range(watch->second);
   paths_.erase(std::find_if(first, last, [&](const auto& entry) { return entry.second.text() == watch->first; }));
-  if (!paths_.contains(watch->second)) {
-    ::inotify_rm_watch(inotify_.get(), watch->second);
-    lock_files_.remove_all(watch->second);
-  }
+  if (!paths_.contains(watch->second)) ::inotify_rm_watch(inotify_.get(), watch->second);
   watches_.erase(watch);
 }
 
@@ -242,17 +236,6 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
 void WatchedTree::note_helper_event(const inotify_event& event, std::string_view name) {
   if ((event.mask & IN_MOVED_FROM) != 0 && is_temp_file_name(name)) await_next_event(moved_temp_files_, event.cookie);
   if ((event.mask & IN_MOVED_TO) != 0) moved_temp_files_.erase(event.cookie);
-  if (!is_lock_file_name(name) || !paths_.contains(event.wd)) return;
-  if ((event.mask & (IN_CREATE | IN_MOVED_TO)) != 0) lock_files_.add(event.wd, name);
-  if ((event.mask & (IN_DELETE | IN_MOVED_FROM)) != 0) lock_files_.remove(event.wd, name);
-}
-
-bool WatchedTree::is_free_of_lock_files(PathView path) const {
-  for (PathView at = path;; at = at.parent()) {
-    const auto watch = watches_.find(at.text());
-    if (watch == watches_.end() ? at != path : lock_files_.may_have_any(watch->second)) return false;
-    if (at.is_root()) return true;
-  }
 }
 
 bool WatchedTree::skip_helper_events() {

@@ -17,7 +17,6 @@
 #include <utility>
 
 #include "ragfs/coordination/watch/directory_watcher.h"
-#include "ragfs/coordination/watch/lock_file_index.h"
 
 namespace ragfs {
 
@@ -52,15 +51,13 @@ class WatchedTree {
   // and temporary files, which report no change. Other events are kept for read_events().
   bool skip_helper_events();
   bool has_kept_events() const { return !kept_events_.empty(); }
-  // True if all ancestors of `path` are watched, and the events so far show no lock file in them or in `path`.
-  bool is_free_of_lock_files(PathView path) const;
 
  private:
   using Watches = std::map<std::string, int, std::less<>>;
 
   WatchedTree(int root_fd, const WatchLimits& limits) : root_fd_(root_fd), budget_(limits) {}
   bool handle_events(std::string_view records, ChangeSet& changes);
-  // Updates moved_temp_files_ and lock_files_ with an event for which is_helper_event() is true.
+  // Updates moved_temp_files_ with an event for which is_helper_event() is true.
   void note_helper_event(const inotify_event& event, std::string_view name);
   Result<void> scan_directory(const Path& path);
   Result<void> add_watch(const Path& path, int fd);
@@ -87,7 +84,6 @@ class WatchedTree {
   std::set<uint32_t> moved_temp_files_;  // The inotify cookies of renames whose IN_MOVED_TO is still to come.
   // The files that were renamed into place, and whose close is still to come.
   std::set<Path> unclosed_files_;
-  LockFileIndex lock_files_;
 };
 
 }  // namespace ragfs

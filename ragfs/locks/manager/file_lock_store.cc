@@ -1,7 +1,5 @@
 #include "ragfs/locks/manager/file_lock_store.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
 #include "ragfs/base/check.h"
@@ -97,6 +95,7 @@ LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::st
   std::vector<References> granted(requests.size());
   for (size_t i = 0; i < references.size(); ++i) granted[request_of[i]].push_back(std::move(references[i]));
   add_grants(requests, owner, std::move(granted));
+  if (std::ranges::any_of(requests, &LockRequest::has_named_owner)) expect_adoption(owner);
   return outcome;
 }
 
@@ -105,6 +104,7 @@ void FileLockStore::add_grants(const Requests& requests, const std::string& owne
   for (size_t i = 0; i < requests.size(); ++i) {
     RAGFS_DCHECK(!grants_.contains(key_of(requests[i], owner)));
     grants_.emplace(key_of(requests[i], owner), std::move(granted[i]));
+    if (requests[i].has_named_owner) offered_names_.try_emplace(owner);  // for find_outer()
   }
 }
 
@@ -116,7 +116,7 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
   bool is_new = false;
   {
     const MutexLock lock(mutex_);
-    FilePtr& entry = files_[{target.file, owner}];
+    FilePtr& entry = files_[{target.file, lock_claim(owner, target.holder_id)}];
     is_new = entry == nullptr;
     if (is_new) entry = std::make_shared<File>(target, owner, kernel_locks);
     file = entry;
@@ -133,12 +133,13 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
 }
 
 Result<FileLockStore::FilePtr> FileLockStore::attach(const LockTarget& target, const std::string& owner) {
-  return add_reference(target, owner, [&](File& file, bool is_new) {
+  return add_reference(target, owner, [&](File& file, bool is_new) -> Result<LockStatus> {
     releases_.wait_for(target.path, target.tree);  // one may have started since probe()
     if (is_new) return create(file, target);
     // The owner already holds this lock file. Rewriting its token confirms that the lock is still held, and turns a
     // lock of the path alone into a lock of the subtree if `target` needs that.
-    return rewrite(file, file.stored.owner);
+    const Result<LockStatus> held = rewrite(file, file.stored.owner);
+    return held == LockStatus::held && file.has_dropped_guard ? guard_again(file) : held;
   });
 }
 
@@ -146,13 +147,22 @@ Result<FileLockStore::FilePtr> FileLockStore::attach_adopted(const LockTarget& t
                                                              const LockToken& adopted) {
   return add_reference(target, owner, [&](File& file, bool is_new) {
     if (is_new) return take_over(file, adopted);
-    return rewrite(file, owner + adopter_suffix_in(file.name));
+    return rewrite(file, file.claim + adopter_suffix_in(file.name));
   });
 }
 
 Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
   file.on_first_token({file.holder, Clock::system().wall_ns(), target.tree});
-  const Result<void> created = create_file(file, file.stored, target.make_parents);
+  Result<void> created = create_file(file, file.stored, target.make_parents);
+  // The file may exist because of another holder of the same owner, in this or in another process.
+  const bool may_join = target.of_lock_set && !file.holder_id.empty();
+  for (int attempt = 0; may_join && !created && created.error().code == ErrorCode::already_exists; ++attempt) {
+    pause_before_retry(attempt);
+    RAGFS_ASSIGN_OR_RETURN(const Update joined, io_.join(file.name, file.stored));
+    if (joined == Update::foreign || (joined != Update::done && attempt == kMaxLockFileAttempts))
+      return LockStatus::lost;
+    created = joined == Update::done ? Result<void>() : create_file(file, file.stored, target.make_parents);
+  }
   if (created) {
     file.on_confirmed();
     return LockStatus::held;
@@ -165,9 +175,8 @@ Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
 
   // An OpenViking job that was resumed after a restart can find a lock file that it created in its earlier run. Take
   // such a file over: it has the job's own owner ID, so the search for conflicts never removes it.
-  RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
-  if (!found || !is_adoptable(file.name, *found, file.owner)) return LockStatus::lost;
-  if (!is_left_over(file, *found)) return LockStatus::lost;
+  RAGFS_ASSIGN_OR_RETURN(const auto found, read_adoptable(file.name, file.claim));
+  if (!found || !is_left_over(file, *found)) return LockStatus::lost;
   file.stored = *found;
   return rewrite(file, file.holder);
 }
@@ -185,7 +194,7 @@ bool FileLockStore::is_left_over(const File& file, const LockToken& token) const
 Result<LockStatus> FileLockStore::take_over(File& file, const LockToken& found) {
   if (has_dead_holder(file.name, found)) file.on_inherited(Clock::system().wall_ns());
   file.on_first_token(found);
-  return rewrite(file, file.owner + adopter_suffix_in(file.name));
+  return rewrite(file, file.claim + adopter_suffix_in(file.name));
 }
 
 bool FileLockStore::take_substitute(File& file) {
@@ -203,8 +212,8 @@ void FileLockStore::forget(File& file) {
   if (file.has_ended()) return;
   file.on_ended();
   const MutexLock lock(mutex_);
-  RAGFS_DCHECK(files_.at({file.name, file.owner}).get() == &file);
-  files_.erase({file.name, file.owner});
+  RAGFS_DCHECK(files_.at({file.name, file.claim}).get() == &file);
+  files_.erase({file.name, file.claim});
 }
 
 LockStatus FileLockStore::lose(File& file) {
@@ -257,7 +266,7 @@ void FileLockStore::end_grants(const Requests& requests, const std::string& owne
     }
     for (const Reference& reference : references) detach(reference, parked);
     // The DELETE of an outer lock may run beside those of its nested locks, but its release ends after all of them.
-    if (!references.empty() && references.front().file->is_inside_directory()) {
+    if (!references.empty() && references.front().file->locks_directory) {
       releases_.wait_for(requests[i].path, /*tree=*/true);
     }
   });
@@ -296,6 +305,7 @@ Result<FileLockStore::Restored> FileLockStore::restore(File& file, const LockTok
   RAGFS_ASSIGN_OR_RETURN(const auto dir,
                          io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true));
   if (dir != FileKind::directory) return Restored::no_place_yet;
+  if (file.has_dropped_guard) return Restored::taken_by_other;  // the receiver of the handoff has locked the path anew
   const auto created = create_file(file, token, /*make_parents=*/false);
   if (created) {
     file.stored = token;
@@ -333,7 +343,8 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
   // While the token is offered to other processes, treat any change to the token as a takeover by one of them.
   // Comparing the owner is not enough, because OpenViking's own module takes over a token without changing its owner.
-  TokenUse use = file.is_offered() ? TokenUse::offered : TokenUse::shared;
+  // It does change the holder, if there is one.
+  TokenUse use = file.is_offered() && file.holder_id.empty() ? TokenUse::offered : TokenUse::shared;
   if (token_owner == file.holder && file.state() == LockFileState::in_place && has_private_token(file)) {
     use = TokenUse::only_ours;
   }
@@ -440,15 +451,34 @@ LockStore::Parked FileLockStore::park_reference(File& file) {
   // lock.
   const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
   const bool stays_in_use = is_adopted && file.references() > file.parked_references() + 1;
-  const Result<LockStatus> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
+  const Result<LockStatus> held = rewrite(file, stays_in_use ? file.stored.owner : file.claim);
   // Count the reference as waiting for a new holder (parked) even if the write has failed, because LockManager hands
   // off the lock set in either case.
   file.park_reference();
+  if (file.guard != nullptr) finish_parking(file);
+  if (file.has_dropped_guard) return Parked::tokens_suffice;  // nothing may keep the receiver from locking the path
   return held == LockStatus::held && !file.may_be_missing() ? Parked::tokens_suffice : Parked::needs_table;
 }
 
 void FileLockStore::finish_parking(File& file) {
-  if (file.is_offered() && !file.stored.suffix().empty()) (void)rewrite(file, file.owner);
+  if (!file.is_offered()) return;
+  if (!file.stored.suffix().empty()) (void)rewrite(file, file.claim);
+  if (file.guard == nullptr) return;
+  file.has_dropped_guard = true;
+  drop_guard(file);
+}
+
+LockStatus FileLockStore::guard_again(File& file) {
+  LockTarget target = guard_target(file.path);
+  target.make_parents = false;
+  file.guard = attach(target, file.owner).value_or(nullptr);
+  target.is_created = true;
+  const bool is_held = file.guard != nullptr && is_free(planner_.search({&target, 1}, file.owner, /*threads=*/1)) &&
+                       is_free(search_.check_created({&target, 1}, file.owner, LockSource::storage));
+  file.has_dropped_guard = !is_held;
+  if (is_held) return LockStatus::held;
+  drop_guard(file);
+  return lose(file);
 }
 
 LockStore::Parked FileLockStore::park(const Requests& requests, const std::string& owner) {
@@ -476,7 +506,8 @@ Result<LockStatus> FileLockStore::resume(const Requests& requests, const std::st
   for (const Reference& reference : references) {
     File& file = *reference.file;
     const Exclusive exclusive(*this, file);
-    held = rewrite(file, owner + adopter_suffix_in(file.name));
+    held = rewrite(file, file.claim + adopter_suffix_in(file.name));
+    if (held == LockStatus::held && file.has_dropped_guard) held = guard_again(file);
     if (held != LockStatus::held) break;
     if (file.parked_references() == 0) continue;
     // Count the reference as in use right now, or a background renewal would offer the token to other processes again.
@@ -496,99 +527,8 @@ std::string FileLockStore::adopter_suffix_in(std::string_view file) const {
   return locks != nullptr ? std::string(kAdopterMark) + locks->name() : adopter_suffix_;
 }
 
-bool FileLockStore::is_expired(const LockToken& token) const {
-  return token.time_ns < Clock::system().wall_ns() - io_.expire_ms() * kNsPerMs;
-}
-
-bool FileLockStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
-  if (token.owner_id() != owner) return false;
-  // A token that still names the process that acquired the lock can be taken over too, because the receiver of a job
-  // may call adopt() before the sender has offered the lock set with park().
-  if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
-  // A second job may share a token that this process has already taken over; see LockManager::find_handoff().
-  if (token.suffix() == adopter_suffix_in(file)) return true;
-  return has_dead_holder(file, token);
-}
-
 bool FileLockStore::has_dead_holder(const std::string& file, const LockToken& token) const {
   return is_expired(token) || io_.holder_of(file, token) == HolderState::exited;
-}
-
-Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const LockHandoff& handoff,
-                                                                      const std::string& lock_path,
-                                                                      LockRequest request) const {
-  const std::string name = normalized_lock_path(lock_path);
-  const auto primary = io_.read(name);
-  RAGFS_RETURN_IF_ERROR(primary);
-  if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
-  // Reject a handed-off lock set that claims a subtree if its token locks only the path. Old OpenViking versions leave
-  // `covered` empty and so claim no kind of lock; they get the token's kind (locks_by_file()).
-  if (request.tree && !(*primary)->tree && !handoff.covered.empty()) {
-    return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
-  }
-  request.tree = request.tree && (*primary)->tree;
-  request.lock_path = lock_path;
-  RAGFS_ASSIGN_OR_RETURN(const auto targets, planner_.targets_of(request));
-  Offer offer{.request = std::move(request)};
-  for (const LockTarget& target : targets) {
-    RAGFS_ASSIGN_OR_RETURN(const auto token, target.file == name ? primary : io_.read(target.file));
-    if (!token || !is_adoptable(target.file, *token, handoff.owner_id)) return std::nullopt;
-    offer.files.emplace_back(target, *token);
-  }
-  return offer;
-}
-
-Result<LockStatus> FileLockStore::accept(Offer& offer, const std::string& owner) {
-  for (const auto& [target, token] : offer.files) {
-    RAGFS_ASSIGN_OR_RETURN(const auto file, attach_adopted(target, owner, token));
-    if (file == nullptr) return LockStatus::lost;
-    offer.adopted.push_back({file, target.tree});
-  }
-  return LockStatus::held;
-}
-
-void FileLockStore::offer_again(const Offer& offer) {
-  for (const Reference& reference : offer.adopted) {
-    {
-      const Exclusive exclusive(*this, *reference.file);
-      (void)park_reference(*reference.file);
-    }
-    detach(reference, /*parked=*/true);
-  }
-}
-
-Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHandoff& handoff) {
-  // Read all tokens before taking over any. Otherwise, if one token cannot be taken over, each retry of this call would
-  // rewrite the other tokens and so keep them from expiring.
-  std::map<std::string, Offer> offers;
-  const std::map<std::string, LockRequest> locks = locks_by_file(handoff);
-  for (const std::string& lock_path : handoff.lock_paths) {
-    const auto lock = locks.find(normalized_lock_path(lock_path));
-    if (lock == locks.end()) return std::nullopt;
-    RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path, lock->second));
-    if (!offer) return std::nullopt;
-    offers.emplace(lock_path, std::move(*offer));
-  }
-  // Processes that compete for this lock set take its lock files in the same order, so the first file decides who wins.
-  for (auto& [lock_path, offer] : offers) {
-    const Result<LockStatus> accepted = accept(offer, handoff.owner_id);
-    if (accepted == LockStatus::held) continue;
-    for (const auto& entry : offers) offer_again(entry.second);
-    RAGFS_RETURN_IF_ERROR(accepted);
-    return std::nullopt;
-  }
-  Requests requests;
-  std::vector<References> granted;
-  for (const std::string& lock_path : handoff.lock_paths) {
-    auto offer = offers.extract(lock_path);
-    if (!offer) continue;  // the handoff lists this lock path twice
-    requests.push_back(std::move(offer.mapped().request));
-    granted.push_back(std::move(offer.mapped().adopted));
-  }
-  begin_grant(requests);
-  add_grants(requests, handoff.owner_id, std::move(granted));
-  expect_adoption(handoff.owner_id);  // another process may receive the same handoff and take over the tokens
-  return requests;
 }
 
 }  // namespace ragfs

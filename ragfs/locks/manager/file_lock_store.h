@@ -9,11 +9,12 @@
 // lock_planner.h explains why that excludes other processes.
 // A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
 // grants. The grants of one owner share their lock files, which are therefore reference-counted.
+// If a request has a `holder_id` (lock_protocol.h), it instead has a token of its own in the shared file.
 //
 // Location of lock files:
 // - Only "shared" mounts, which other processes can reach, get lock files.
 // - A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent
-//   directory (lock_names.h).
+//   directory (lock_names.h). With LockRequest::is_beside, only a mount point has its lock file inside.
 // - A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have
 //   mounted only that inner backend, and could not see a lock file outside it.
 // - A lock set reports the names of its lock files to its holder, who needs them for a handoff. Its requests therefore
@@ -25,7 +26,8 @@
 // 2. Another process calls adopt(), which appends its suffix (lock_token.h) to that ID with a compare-and-swap.
 //    Only one adopter can succeed. resume() does the same in the process that parked the token.
 // 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
-// An adopter can hand the lock set off again, because step 1 removes its suffix.
+// An adopter can hand the lock set off again, because step 1 removes its suffix. If the tokens have holders, step 2
+// also replaces the ID of the holder, and adopt() serves the process that parked the token too.
 //
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
@@ -80,12 +82,14 @@ class FileLockStore final : public LockStore {
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
+  LatencySnapshot scans() const override { return io_.scans().snapshot(); }
   void renew_all(const Cancellation& stop) override;
   void cancel_renewals() override;
   LockStatus renew(const Requests& requests, const std::string& owner) override;
   Result<LockStatus> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
   void expect_adoption(const std::string& owner) override;
+  void allow_adoption(const Requests& requests, const std::string& owner) override;
   Parked park(const Requests& requests, const std::string& owner) override;
   Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
@@ -156,6 +160,7 @@ class FileLockStore final : public LockStore {
   using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  static LockTarget guard_target(const std::string& dir);
   // Resets the `hints` of each request. Sets `has_parent` if it finds that this object holds an existing lock file
   // below the parent of the request's path, because that file proves that the parent directory exists.
   void reset_hints(Requests& requests) const;
@@ -177,7 +182,7 @@ class FileLockStore final : public LockStore {
   // file fails, the references to the files obtained so far remain, so that the caller can release them with detach().
   LockOutcome create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                          References& references);
-  // Adds a reference to the lock file of `target`, and creates that file unless `owner` already holds it. Returns
+  // Adds a reference to the lock file of `target`, and writes a token unless `owner` already has that one. Returns
   // nullptr if the file belongs to another owner.
   Result<FilePtr> attach(const LockTarget& target, const std::string& owner);
   // Adds a reference to the lock file of `target`, like attach(), when a lock set is taken over (adopted). The file
@@ -213,13 +218,14 @@ class FileLockStore final : public LockStore {
   // Returns the suffix that this object appends to the owner ID when it takes over (adopts) a token in `file`. The
   // suffix names this process, and its form depends on the mount.
   std::string adopter_suffix_in(std::string_view file) const;
-  bool is_expired(const LockToken& token) const;
+  bool is_expired(const LockToken& token) const { return token.time_ns < io_.oldest_valid_ns(); }
   // Whether the token has expired, or its process has provably exited.
   bool has_dead_holder(const std::string& file, const LockToken& token) const;
   // Whether `token` was left by an earlier run of an OpenViking job that this process has resumed. The caller has tried
   // to create `file`, and found that it already holds `token`, with the same owner ID.
   bool is_left_over(const File& file, const LockToken& token) const;
-  bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
+  // Returns the token in `file` that this process may take over. `claim` is its LockToken::claim().
+  Result<std::optional<LockToken>> read_adoptable(const std::string& file, const std::string& claim) const;
   // Reads the tokens of one lock of a handed-off lock set. `lock_path` names that lock's file. Returns nothing if the
   // lock cannot be taken over.
   Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path,
@@ -243,8 +249,10 @@ class FileLockStore final : public LockStore {
   Parked park_reference(File& file);
   // Completes a handoff that park_reference() could not complete, because another job still used the token or the disk
   // was full. The token then still has the suffix that names this process. If no job of this process uses `file` any
-  // more, this method removes that suffix, so that another process can take the token over.
+  // more, this method removes that suffix, so that another process can take the token over. It also drops the guard.
   void finish_parking(File& file);
+  // Creates the guard that finish_parking() has dropped, and searches for conflicts.
+  LockStatus guard_again(File& file);
   // Takes or renews the substitute: the kernel lock that replaces `file` while the disk is full. Returns true on
   // success.
   bool take_substitute(File& file);
@@ -288,7 +296,7 @@ class FileLockStore final : public LockStore {
   mutable Mutex mutex_;
   CondVar idle_;  // notified when an Exclusive ends
   // Neither files_ nor grants_ needs a size limit, because they grow only with the locks that LockManager has granted.
-  std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
+  std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and claim
   std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
   // For each owner, the lock files that another process may take over, because a lock set with these files was or will
   // be passed on. expect_adoption() adds them. An owner's entry is erased when grants_ has no more locks of that owner.

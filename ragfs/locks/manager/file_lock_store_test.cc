@@ -58,6 +58,22 @@ TEST_F(FileLockStoreTest, TokenTextRoundTrips) {
   }
 }
 
+TEST_F(FileLockStoreTest, TokensWithHoldersRoundTrip) {
+  const LockTokens tokens = parse_lock_tokens("v2|job~1|b~holder-x:T:10,a:E:20").value();
+  EXPECT_EQ(holder_ids(tokens), (std::vector<std::string>{"b", "a"}));
+  EXPECT_EQ(tokens[0].owner_id(), "job~1");
+  EXPECT_EQ(tokens[0].suffix(), "~holder-x");
+  EXPECT_EQ(lock_tokens_text(tokens), "v2|job~1|a:E:20,b~holder-x:T:10");
+  EXPECT_EQ(lock_tokens_text({{"job|z", 20, false}, {"job", 10, true}}), "v2|job|legacy:T:10,z:E:20");
+  for (const auto& [oldest_ns, is_tree] : {std::pair{10, true}, {11, false}, {21, true}}) {
+    EXPECT_EQ(combined_token(tokens, oldest_ns).tree, is_tree) << oldest_ns;
+  }
+  for (const char* invalid : {"v2|", "v2|o", "v2|o|", "v2||h:E:1", "v2|o|:E:1", "v2|o|h:1:E", "v2|o|h:E:1,",
+                              "v2|o|h:E:-1", "v2|o|h:E:1,h:T:2", "v2|o|h|i:E:1", "v3|o|h:1:E"}) {
+    EXPECT_FALSE(parse_lock_tokens(invalid).has_value()) << invalid;
+  }
+}
+
 TEST_F(FileLockStoreTest, NamesMatchUpstream) {
   EXPECT_EQ(directory_lock_path("/data/d"), "/data/d/.path.ovlock");
   EXPECT_EQ(sidecar_lock_path("/data/中文 name..txt"), "/data/.exact.ovlock.name..txt.591847f8876e86f7");

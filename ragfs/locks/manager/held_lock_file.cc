@@ -11,16 +11,17 @@ namespace ragfs {
 HeldLockFile::HeldLockFile(const LockTarget& target, std::string owner_id, std::shared_ptr<KernelLocks> locks)
     : path(target.path),
       name(target.file),
+      locks_directory(target.is_directory),
       owner(std::move(owner_id)),
+      holder_id(target.holder_id),
+      claim(lock_claim(owner, holder_id)),
       kernel_locks(std::move(locks)),
-      holder(kernel_locks != nullptr ? owner + std::string(kHolderMark) + kernel_locks->name() : owner) {}
+      holder(kernel_locks != nullptr ? claim + std::string(kHolderMark) + kernel_locks->name() : claim) {}
 
 bool HeldLockFile::may_be_missing() const {
   const LockFileState state = state_;
   return state == LockFileState::displaced || state == LockFileState::deleted;
 }
-
-bool HeldLockFile::is_inside_directory() const { return parent_of_locked(name) == path; }
 
 void HeldLockFile::on_first_token(LockToken token) {
   RAGFS_DCHECK(state_ == LockFileState::acquiring);

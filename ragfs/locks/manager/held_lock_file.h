@@ -1,4 +1,5 @@
-// HeldLockFile: the state of one lock file that a FileLockStore holds. All locks of one owner on that file share it.
+// HeldLockFile: the state of one lock file that a FileLockStore holds. All locks of one owner on that file share it,
+// unless their tokens have holders (lock_token.h). Each holder then has its own object.
 //
 // FileLockStore ("the store") does the I/O, and reports each result by calling an on_...() method. Only those methods
 // change the state:
@@ -24,7 +25,9 @@
 // tree is therefore displaced without a stand-in.
 // A handoff does not change the state. It only counts references as parked, and the file is renewed as before until an
 // adopter changes its token. A file that was on offer when a removal displaced it gets no guard and is never restored,
-// because another process may already have adopted and released that lock.
+// because another process may already have adopted and released that lock. A file that is handed off after its removal
+// cannot be adopted by another process, whose job then locks the path anew. Its guard is therefore dropped, and is
+// created again only if this process adopts the lock.
 //
 // Thread-safety: the const data members, state() and the methods under "Times" may be used from any thread. For
 // everything else, the caller must hold the file's Exclusive (see below), or the store's mutex while no thread holds
@@ -56,7 +59,6 @@ class HeldLockFile {
   LockFileState state() const { return state_; }
   bool has_ended() const { return state_ == LockFileState::ended; }
   bool may_be_missing() const;
-  bool is_inside_directory() const;  // false for a sidecar
   bool may_be_restored() const { return may_be_missing() && !was_removed_on_offer_; }
 
   // --- Events ---
@@ -141,13 +143,17 @@ class HeldLockFile {
 
   const std::string path;  // the locked path
   const std::string name;
+  const bool locks_directory;  // as LockTarget::is_directory
   const std::string owner;
+  const std::string holder_id;                      // "" if the token has the old format
+  const std::string claim;                          // LockToken::claim() of our tokens
   const std::shared_ptr<KernelLocks> kernel_locks;  // of the lock file's mount; nullptr if that mount has none
-  // The owner field of our tokens until the lock is handed off: the owner ID and, on a local disk, a suffix that names
-  // this process.
+  // The owner field of our tokens until the lock is handed off: `claim` and, on a local disk, a suffix that names this
+  // process.
   const std::string holder;
   LockToken stored;  // the token that was last written to the file
   std::shared_ptr<HeldLockFile> guard;
+  bool has_dropped_guard = false;                   // at a handoff
   std::vector<std::weak_ptr<HeldLockFile>> nested;  // the files whose search has relied on this lock
   // True once it is certain that no holder of an enclosing tree has removed the file during our search. Only then may
   // the LockFileCache answer the reads of our token. May be used from any thread.

@@ -6,6 +6,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "ragfs/path.h"
 
@@ -17,8 +18,9 @@ struct ListedLock {
   std::string path;
   bool is_path_exact = true;
   bool tree = false;
-  std::string owner = {};  // "" if the token is unreadable
-  std::string file = {};   // the lock file; "" for other kinds of locks
+  std::string owner = {};                 // "" if the token is unreadable
+  std::vector<std::string> holders = {};  // the owner's lock sets, if the token names them (lock_token.h)
+  std::string file = {};                  // the lock file; "" for other kinds of locks
   // A token has only the time of its last renewal. Only the holding process knows when it got the lock.
   std::optional<int64_t> since_renewal_ms = {};
   std::optional<int64_t> held_ms = {};

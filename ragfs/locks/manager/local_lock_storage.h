@@ -18,14 +18,12 @@ class LocalLockStorage final : public BackendFileSystem {
  public:
   // `root_fd` is the backend's root directory. `root_changes` counts how often another directory has taken its place.
   // `on_created`, if set, is called after a lock file was created, and before its owner searches for conflicts.
-  // `is_free`, if set, implements is_free_of_lock_files().
   LocalLockStorage(std::shared_ptr<Backend> backend, int root_fd, std::function<uint64_t()> root_changes,
-                   std::function<void()> on_created = {}, std::function<bool(PathView)> is_free = {})
+                   std::function<void()> on_created = {})
       : BackendFileSystem(std::move(backend)),
         root_fd_(root_fd),
         root_changes_(std::move(root_changes)),
-        on_created_(std::move(on_created)),
-        is_free_(std::move(is_free)) {}
+        on_created_(std::move(on_created)) {}
 
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
                             const WriteOptions& options = {}) override {
@@ -33,9 +31,6 @@ class LocalLockStorage final : public BackendFileSystem {
     if (written && on_created_) on_created_();
     return written;
   }
-
-  // True if the mount's watcher shows that no lock file exists in `path` or in any of its ancestors.
-  bool is_free_of_lock_files(PathView path) const { return is_free_ && is_free_(path); }
 
   // Returns the KernelLocks of the root directory, or nullptr if they are not available, as on a non-local file system.
   // The result is kept, so normally only the first call for a root directory makes system calls.
@@ -60,7 +55,6 @@ class LocalLockStorage final : public BackendFileSystem {
   const int root_fd_;
   const std::function<uint64_t()> root_changes_;
   const std::function<void()> on_created_;
-  const std::function<bool(PathView)> is_free_;
   Mutex mutex_;
   // The value that root_changes_() had when locks_ was opened. A different value means that the root directory was
   // replaced.

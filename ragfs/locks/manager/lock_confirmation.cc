@@ -4,7 +4,8 @@
 // the lock files at and above the outer lock's path, because a tree lock there conflicts with the outer lock too. That
 // is safe only while the outer lock's file exists. A process that wants such a tree lock may have listed the tree
 // before the nested file was created, so that only the outer file can still stop it. The skipped files are therefore
-// read before the outer lock is released or offered, and at the nested lock's first renewal.
+// read before the outer lock is released or offered, and at the nested lock's first renewal. Nothing is skipped unless
+// the mount trusts its log, because the cache of OpenViking's own module can hide the outer lock from that module.
 #include <algorithm>
 #include <utility>
 
@@ -32,7 +33,7 @@ bool is_file_in(const LockTarget& target, std::string_view dir) {
 bool is_directory_mutex(std::span<const LockTarget> targets) {
   if (targets.size() != 1) return false;
   const LockTarget& target = targets.front();
-  return target.of_lock_set && !target.tree && target.file == directory_lock_path(target.path);
+  return target.of_lock_set && !target.tree && target.is_directory;
 }
 
 }  // namespace
@@ -58,14 +59,14 @@ FileLockStore::Reference FileLockStore::find_outer_of(const std::string& holder,
 FileLockStore::Reference FileLockStore::find_outer(const Requests& requests, const std::string& owner) const {
   if (requests.empty() || files_.empty()) return {};
   const std::string_view parent = parent_of_locked(requests.front().path);
-  if (!io_.is_in_object_store(parent)) return {};
+  if (!io_.is_in_object_store(parent) || !io_.trusts_log(parent)) return {};
   Reference outer = find_outer_of(owner, requests);
   // OpenViking also writes the files of a session with automatic locks, while another owner has the session's exact
   // lock. That lock does not exclude its own owner's tree locks, but LockManager does, unless they were handed off.
   for (const std::string& name : {directory_lock_path(parent), sidecar_lock_path(parent)}) {
     const auto at = files_.lower_bound({name, ""});
     if (outer.file != nullptr || at == files_.end() || at->first.first != name) continue;
-    if (!offered_names_.contains(at->first.second)) outer = find_outer_of(at->first.second, requests);
+    if (!offered_names_.contains(at->second->owner)) outer = find_outer_of(at->second->owner, requests);
     if (outer.tree) outer = {};
   }
   return outer.file != nullptr && io_.is_in_object_store(outer.file->name) ? outer : Reference();
@@ -141,9 +142,11 @@ LockOutcome FileLockStore::confirm_created(const Requests& requests, std::span<c
 
 Result<bool> FileLockStore::has_our_token(File& file) const {
   const LockSource source = file.has_survived_search ? LockSource::cache_or_storage : LockSource::storage;
-  RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name, source));
-  const bool is_ours =
-      token && (token->owner == file.holder || token->owner == file.owner + adopter_suffix_in(file.name));
+  RAGFS_ASSIGN_OR_RETURN(const LockTokens tokens, io_.read(file.name, source));
+  const bool is_ours = std::ranges::any_of(tokens, [&](const LockToken& token) {
+    if (token.has_holder()) return token.claim() == file.claim;
+    return token.owner == file.holder || token.owner == file.claim + adopter_suffix_in(file.name);
+  });
   if (is_ours) file.has_survived_search = true;
   return is_ours;
 }
@@ -157,6 +160,9 @@ LockStatus FileLockStore::confirm(File& file) {
   //   not read the guards of a path's ancestors, so it can lock a path below ours.
   // If a search fails with an error, give up the lock, just as after a conflict.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
+    // A version that knows holders ignores an expired token and leaves it in place. It may thus have taken a
+    // conflicting lock, written and released, which no search would reveal.
+    if (!file.holder_id.empty() && file.confirmed_ns() != 0) return give_up(file);
     file.has_had_gap = true;
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
     if (!is_free(planner_.search({&target, 1}, file.owner, /*threads=*/1))) return give_up(file);
@@ -185,16 +191,16 @@ bool FileLockStore::search_skipped_ancestors(File& file) {
   return true;
 }
 
-// The outer lock's file must be in the same directory, because the directory could otherwise exist only through `file`,
-// and would then disappear after the release had returned. The removal starts under mutex_, so that the release or the
+// The outer lock must be that of the file's directory. That directory may exist only through `file`, and must then have
+// disappeared when the release of the outer lock returns. The removal starts under mutex_, so that the release or the
 // offer of the outer lock either waits for it or prevents it.
 bool FileLockStore::try_release_in_background(File& file) {
   const bool is_plain = file.state() == LockFileState::in_place && file.guard == nullptr && !file.stored.tree;
-  if (!is_plain || !file.has_survived_search || file.is_inside_directory()) return false;
+  if (!is_plain || !file.has_survived_search || file.locks_directory) return false;
   if (!io_.is_in_object_store(file.name)) return false;
   const MutexLock lock(mutex_);
   const FilePtr outer = find_outer({LockRequest{file.path, /*tree=*/false}}, file.owner).file;
-  if (outer == nullptr || outer->name != directory_lock_path(parent_of_locked(file.path))) return false;
+  if (outer == nullptr || !outer->locks_directory || outer->path != parent_of_locked(file.path)) return false;
   if (offered_names_.contains(file.owner)) return false;
   return releases_.try_start(file.path, [this, name = file.name, token = file.stored, sent = file.recent_tokens()] {
     if (!io_.remove(name, token)) return;

@@ -39,6 +39,8 @@ class LockFileCache {
   // Forgets that `file` holds this process's token, so that the next read asks the object store. Call it before another
   // process can take over the token, because the invalidation log does not show such a takeover.
   virtual void forget_token(PathView file) = 0;
+  // Whether all writers of the mount are believed to use the invalidation log. Does no I/O.
+  virtual bool trusts_log() const = 0;
 
   // The next two methods give only hints that may be wrong, so mutual exclusion must not depend on them. Neither does
   // I/O.

@@ -1,5 +1,7 @@
 #include "ragfs/locks/manager/lock_file_io.h"
 
+#include <algorithm>
+
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
@@ -17,6 +19,7 @@ namespace {
 // The time within which the GET and the PUT of a late renewal must end; see LockFileIo::replace().
 constexpr int64_t kQuickRenewalMs = 1'000;
 constexpr int64_t kMarkerTurnTimeoutMs = 1'000;
+constexpr size_t kMaxHolders = 1'024;  // of one lock file
 
 bool responds_soon(FileSystem& backend, PathView file) {
   constexpr int64_t kTimeoutMs = 5'000;
@@ -31,6 +34,11 @@ Result<bool> took_effect(const Result<bool>& swapped) {
   if (swapped) return *swapped;
   if (swapped.error().code == ErrorCode::would_block || is_absence(swapped.error().code)) return false;
   return lock_io_error(swapped.error());
+}
+
+std::string text_with(LockTokens others, const LockToken& token) {
+  others.push_back(token);
+  return lock_tokens_text(std::move(others));
 }
 
 }  // namespace
@@ -55,17 +63,16 @@ FileSystem& LockFileIo::Location::writer() const {
 }
 
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(
-    const Context& ctx, std::string_view expected, const LockToken& next,
+    const Context& ctx, std::string_view expected, std::string_view next,
     std::optional<LockFileCache::Replacement>* replacement) const {
-  const std::string text = lock_token_text(next);
   const std::shared_ptr<LockFileCache> known = cache();
   const auto begun = known != nullptr ? std::optional(known->begin_replacement(within())) : std::nullopt;
-  FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, next);
   if (swapped.has_value() && begun && replacement != nullptr) replacement->emplace(*begun).cache = known;
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // The object store has no conditional writes. Write through the cache layer instead, which keeps other writers of the
   // file out by using its intent in the invalidation log as a lock (IntentLock).
-  return writer().compare_and_write(ctx, within(), expected, text);
+  return writer().compare_and_write(ctx, within(), expected, next);
 }
 
 std::shared_ptr<KernelLocks> LockFileIo::Location::kernel_locks() const {
@@ -143,11 +150,10 @@ std::optional<std::optional<FileKind>> LockFileIo::last_known_kind(std::string_v
   return cache != nullptr ? cache->last_known_kind(location->within()) : std::nullopt;
 }
 
-std::string_view LockFileIo::skip_free_directories(std::string_view path) const {
+bool LockFileIo::trusts_log(std::string_view path) const {
   const auto location = locate(path);
-  const auto* const local = location ? dynamic_cast<const LocalLockStorage*>(location->backend.get()) : nullptr;
-  if (local == nullptr || !local->is_free_of_lock_files(location->within())) return path;
-  return path.substr(0, location->mount.path.text().size());
+  const auto cache = location ? location->cache() : nullptr;
+  return cache != nullptr && cache->trusts_log();
 }
 
 void LockFileIo::forget_token(const std::string& file) const {
@@ -233,9 +239,8 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
     }
   } else {
     const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
-    if (!file.compare_and_write(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim)) {
-      return false;
-    }
+    if (!file.compare_and_write(Context(), text, lock_token_text(claim)).value_or(false)) return false;
+    if (!remove(file.path.text(), claim)) return false;
   }
   ++stale_removed_;
   return true;
@@ -243,9 +248,9 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
 
 void LockFileIo::remove_if_abandoned(const std::string& file) {
   const auto location = locate(file);
-  const std::optional<LockToken> token = read(file).value_or(std::nullopt);
-  if (!location || !token || !abandoned_.contains_exactly(file, *token)) return;
-  (void)remove_stale(*location, lock_token_text(*token), token->tree);
+  const LockTokens tokens = read(file).value_or(LockTokens());
+  if (!location || tokens.size() != 1 || !abandoned_.contains_exactly(file, tokens.front())) return;
+  (void)remove_stale(*location, lock_token_text(tokens.front()), tokens.front().tree);
 }
 
 void LockFileIo::watch(const std::string& file) {
@@ -268,18 +273,22 @@ bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
   return abandoned_.contains(file, token);
 }
 
-Result<std::optional<LockToken>> LockFileIo::read(const std::string& file, LockSource source) const {
+LockTokens LockFileIo::without_stale(const std::string& file, LockTokens tokens) {
+  const int64_t oldest_ns = oldest_valid_ns();
+  std::erase_if(tokens, [&](const LockToken& token) { return token.time_ns < oldest_ns || is_abandoned(file, token); });
+  return tokens;
+}
+
+Result<LockTokens> LockFileIo::read(const std::string& file, LockSource source) const {
   const auto location = locate(file);
-  if (!location) return std::nullopt;
+  if (!location) return LockTokens();
   const PathView path = location->within();
   // On S3, use read_many(), because read() needs a second request to tell a missing file from a directory.
   const Result<Bytes> content = location->backend->traits().has_prefix_directories()
                                     ? location->read_many({&path, 1}, source).front()
                                     : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
-  auto token = parse_lock_token(content ? content->view() : "");
-  if (!token) return std::nullopt;
-  return *std::move(token);
+  return parse_lock_tokens(content ? content->view() : "").value_or(LockTokens());
 }
 
 Result<void> LockFileIo::make_markers(const std::string& file) const {
@@ -332,21 +341,53 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   }
 }
 
+// The write passes through the mount's cache, which orders it with the removal of the file by its last holder. That
+// holder's DELETE could otherwise remove the new token too, on an object store that ignores the condition.
+Result<LockFileIo::Update> LockFileIo::join(const std::string& file, const LockToken& token) {
+  const auto location = locate(file);
+  if (!location) return Update::missing;
+  const Result<Bytes> content = location->backend->read(Context(), location->within(), 0, 0);
+  if (!content)
+    return is_absence(content.error().code) ? Result<Update>(Update::missing) : lock_io_error(content.error());
+  // OpenViking's own module truncates a lock file before it rewrites the token.
+  if (content->empty()) return Update::missing;
+  LockTokens others = parse_lock_tokens(content->view()).value_or(LockTokens());
+  if (others.empty() || others.front().owner_id() != token.owner_id()) return Update::foreign;
+  // A job that was resumed after a restart replaces the holder of its earlier run.
+  std::erase_if(others, [&](const LockToken& other) {
+    return other.claim() == token.claim() || holder_of(file, other) == HolderState::exited;
+  });
+  others = without_stale(file, std::move(others));
+  if (others.size() >= kMaxHolders) return lock_io_error({ErrorCode::would_block, file + " has too many holders"});
+  const std::string next = text_with(std::move(others), token);
+  const Result<bool> joined =
+      took_effect(location->writer().compare_and_write(Context(), location->within(), content->view(), next));
+  if (joined) return *joined ? Update::done : Update::missing;
+  abandon_token(file, token);  // the write may have been applied
+  return std::unexpected(joined.error());
+}
+
 Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
-                                                          std::string_view next_owner, bool exact) {
+                                                          Expected& expected, std::string_view next_owner, bool exact) {
   const auto content = file.backend->read(ctx, file.within(), 0, 0);
   if (!content && is_absence(content.error().code)) return Mismatch::missing;
   if (!content) return lock_io_error(content.error());
   // OpenViking's own module truncates a lock file before it rewrites the token.
   if (content->empty()) return Mismatch::transient;
   // The file still has our token. The swap then failed only because a concurrent compare-and-swap had locked the file.
-  if (content->view() == lock_token_text(stored)) return Mismatch::transient;
+  if (content->view() == expected.text) return Mismatch::transient;
   // One of our earlier updates may have been applied although it reported an error. The token in the file then has
   // another time, and after a takeover it may already have the owner `next_owner`. Retry with that token.
-  const auto token = parse_lock_token(content->view());
-  const bool same_owner = token && (token->owner == stored.owner || token->owner == next_owner);
-  if (!same_owner || exact) return Mismatch::foreign;
-  stored = *token;
+  // The swap also fails if the file has other holders.
+  LockTokens tokens = parse_lock_tokens(content->view()).value_or(LockTokens());
+  const auto own = std::ranges::find_if(tokens, [&](const LockToken& token) {
+    return token.owner == stored.owner || token.owner == next_owner ||
+           (token.has_holder() && token.claim() == stored.claim());
+  });
+  if (own == tokens.end() || exact) return Mismatch::foreign;
+  stored = *own;
+  tokens.erase(own);
+  expected = {content->str(), without_stale(file.path.text(), std::move(tokens))};
   return Mismatch::transient;
 }
 
@@ -362,6 +403,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   Context ctx;
   ctx.cancellation = stop;
   const auto in_doubt = [&] { return objects->may_recreate_on_replace(ctx) ? Update::recreated : Update::done; };
+  Expected expected{lock_token_text(stored)};
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const LockToken old = stored;
@@ -375,7 +417,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
     std::optional<LockFileCache::Replacement> replacement;
     FlaggedResult<bool> reply = false;
     if (!limited.deadline.expired()) {
-      reply = location->compare_and_write(limited, lock_token_text(old), next, &replacement);
+      reply = location->compare_and_write(limited, expected.text, text_with(expected.others, next), &replacement);
     }
     // On some object stores, a delayed PUT could create the lock file again after we have released it, so check the
     // file in the background for a while.
@@ -385,13 +427,13 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
     if (swapped) {
       stored = next;
       // A process that has seen the old token expire may still delete the file, without the log and the new token.
-      const bool is_trusted = use == TokenUse::only_ours && !expiry.expired();
-      if (is_trusted && replacement) replacement->remember(lock_token_text(old), lock_token_text(next));
+      const bool is_trusted = use == TokenUse::only_ours && !expiry.expired() && expected.others.empty();
+      if (is_trusted && replacement) replacement->remember(expected.text, lock_token_text(next));
       if (!expiry.expired()) return Update::done;
       return quick.expired() || (replacement && replacement->shows_removal()) ? in_doubt() : Update::done;
     }
-    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch,
-                           resolve_mismatch(ctx, *location, stored, next.owner, /*exact=*/use == TokenUse::offered));
+    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch, resolve_mismatch(ctx, *location, stored, expected, next.owner,
+                                                                     /*exact=*/use == TokenUse::offered));
     if (mismatch == Mismatch::missing) return Update::missing;
     if (mismatch == Mismatch::foreign) return Update::foreign;
     // An earlier PUT that got no reply has been applied, perhaps after the expiry.
@@ -410,18 +452,23 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
   const auto location = locate(file);
   if (!location) return Update::missing;
   Context ctx;
+  Expected expected{lock_token_text(stored)};
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     if (location->backend->traits().has_implicit_directories()) {
+      const int64_t written_ns = stored.time_ns;
       RAGFS_ASSIGN_OR_RETURN(const Update renewal, renew_if_half_expired(file, stored));
       if (renewal == Update::missing || renewal == Update::foreign) return renewal;
+      if (stored.time_ns != written_ns) expected = {lock_token_text(stored)};
       ctx.deadline = usable_until(stored.time_ns, expire_ms_);
     }
-    const Result<bool> reply = location->writer().compare_and_remove(ctx, location->within(), lock_token_text(stored));
+    const Result<bool> reply = expected.others.empty()
+                                   ? location->writer().compare_and_remove(ctx, location->within(), expected.text)
+                                   : location->compare_and_write(ctx, expected.text, lock_tokens_text(expected.others));
     RAGFS_ASSIGN_OR_RETURN(const bool removed, took_effect(reply));
     if (removed) return Update::done;
     RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch,
-                           resolve_mismatch(ctx, *location, stored, stored.owner, /*exact=*/false));
+                           resolve_mismatch(ctx, *location, stored, expected, stored.owner, /*exact=*/false));
     if (mismatch == Mismatch::missing) return Update::missing;
     if (mismatch == Mismatch::foreign) return Update::foreign;
   }

@@ -7,7 +7,8 @@
 // A tree lock covers a path and everything below it. An exact lock covers the path alone. "Upstream" is OpenViking's
 // own module, which uses the same lock files.
 //
-// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, if this
+// A lock file holds a token (lock_token.h), or one for each holder of its owner. A method that changes a token keeps
+// the valid tokens of the other holders. A token is stale if it has not been renewed for `expire_ms`, if this
 // object has abandoned it (abandoned_tokens.h), or if KernelLocks prove that the process that acquired it has exited.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -23,6 +24,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/latency_histogram.h"
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/locks/manager/abandoned_tokens.h"
 #include "ragfs/locks/manager/kernel_locks.h"
@@ -48,6 +50,8 @@ struct LockTarget {
   // If true, the first search for conflicts (LockPlanner::probe()), which runs before we create `file`, does not read
   // `file`. If another holder has that file, our conditional PUT fails anyway.
   bool is_presumed_absent = false;
+  bool is_directory = false;   // `path` is, or was last known to be, a directory
+  std::string holder_id = {};  // as in LockRequest
 };
 
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
@@ -74,7 +78,7 @@ class LockFileIo {
     // result is then the layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
     // May set `replacement` to the result of LockFileCache::begin_replacement().
-    FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next,
+    FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, std::string_view next,
                                           std::optional<LockFileCache::Replacement>* replacement = nullptr) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
     const ObjectLockSupport* object_locks() const;  // nullptr unless the backend is an object store
@@ -109,9 +113,8 @@ class LockFileIo {
   // which kind `path` last had. They return false or nothing if the mount has no such cache.
   bool is_new(std::string_view file) const;
   std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
-  // Returns the mount point above `path` if a local mount's watcher shows no lock file between the two, and otherwise
-  // `path`. Only a search on which exclusion does not depend may start at the result.
-  std::string_view skip_free_directories(std::string_view path) const;
+  // Whether the mount of `path` has a LockFileCache that trusts the invalidation log.
+  bool trusts_log(std::string_view path) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
   // These two methods tell whether `path` is a directory in an object store, and return false if in doubt.
@@ -139,9 +142,14 @@ class LockFileIo {
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   uint64_t stale_removed() const { return stale_removed_; }
   int64_t expire_ms() const { return expire_ms_; }
+  // A token from before this wall clock time has expired.
+  int64_t oldest_valid_ns() const { return Clock::system().wall_ns() - expire_ms_ * kNsPerMs; }
+  // The durations of the searches below tree locks.
+  LatencyHistogram& scans() { return scans_; }
+  const LatencyHistogram& scans() const { return scans_; }
 
   // Returns nothing if the file is missing or contains no token.
-  Result<std::optional<LockToken>> read(const std::string& file, LockSource source = LockSource::storage) const;
+  Result<LockTokens> read(const std::string& file, LockSource source = LockSource::storage) const;
   // In an object store, creates the missing directories above the lock file `file`, with make_marker_parents().
   Result<void> make_markers(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
@@ -149,6 +157,9 @@ class LockFileIo {
   // to remove the token again. It skips the removal if the backend still does not respond, because the caller would
   // have to wait for a second timeout.
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
+  // Adds `token`, which has a holder, to an existing file of the same owner. Returns `foreign` if the file
+  // has another owner, and `missing` if it is gone or has changed meanwhile.
+  Result<Update> join(const std::string& file, const LockToken& token);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
   // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
   // Normally, that token is replaced too. With TokenUse::offered, any token other than `stored` gives the result
@@ -160,7 +171,7 @@ class LockFileIo {
   // Makes the next read of `file` ask the backend instead of the LockFileCache. Call it before another process can take
   // over the token in that file.
   void forget_token(const std::string& file) const;
-  // Removes the lock file if it still belongs to the owner of `stored`.
+  // Removes the token `stored`, or a later one of the same holder. The last token is removed with its file.
   // After an error, this process normally treats the token as stale at once (abandoned_tokens.h). But if our DELETE may
   // still arrive and the object store may ignore its condition, the token is left to expire. This process could
   // otherwise lock the path again at once, and the late DELETE would remove the new file.
@@ -175,7 +186,14 @@ class LockFileIo {
   // The reason why a compare-and-swap had no effect. After `transient`, the caller must retry it; resolve_mismatch()
   // may have updated the expected token.
   enum class Mismatch : uint8_t { transient, missing, foreign };
+  // What a compare-and-swap expects in a lock file.
+  struct Expected {
+    std::string text;
+    LockTokens others = {};  // the valid tokens of the other holders
+  };
 
+  // Returns the tokens of `file` that are not stale.
+  LockTokens without_stale(const std::string& file, LockTokens tokens);
   void remove_if_abandoned(const std::string& file);
   // Call this after a request for the lock file `file` that may still be applied later. A background task then removes
   // the file if a token that this process has given up appears in it.
@@ -193,13 +211,15 @@ class LockFileIo {
   // Reads the lock file to find out why a compare-and-swap that expected `stored` had no effect. The file may hold
   // another token that we wrote ourselves, which is recognized by having the owner of `stored` or `next_owner`. The
   // method then sets `stored` to that token, and returns `transient`. With `exact`, it returns `foreign` instead.
-  static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
-                                           std::string_view next_owner, bool exact);
+  // After `transient`, `expected` is what the next attempt must expect.
+  Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored, Expected& expected,
+                                    std::string_view next_owner, bool exact);
 
   const std::shared_ptr<MountTable> table_;
   const std::shared_ptr<MountTable> backends_;
   const int64_t expire_ms_;
   std::atomic<uint64_t> stale_removed_{0};
+  LatencyHistogram scans_;
   mutable PathLockTable marker_turns_;  // the directories for which make_markers() is running
   AbandonedTokens abandoned_{expire_ms_, [this](const std::string& file) { remove_if_abandoned(file); }};
 };

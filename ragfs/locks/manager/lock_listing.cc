@@ -90,10 +90,12 @@ class LockFileListing {
     const Result<Bytes> content = file->backend->read(ctx_, file->within(), 0, 0);
     if (!content && (is_absence(content.error().code) || content.error().code == ErrorCode::is_a_directory)) return {};
     RAGFS_RETURN_IF_ERROR(content);
-    const Result<LockToken> token = parse_lock_token(content->view());
+    const LockTokens tokens = parse_lock_tokens(content->view()).value_or(LockTokens());
+    const auto token = tokens.empty() ? std::nullopt : std::optional(combined_token(tokens, io_.oldest_valid_ns()));
     lock.tree = !token || token->tree;  // LockSearch also takes a file without a token for a tree lock
     if (trees_only && !lock.tree) return {};
     if (token) lock.owner = token->owner_id();
+    lock.holders = holder_ids(tokens);
 
     // Each renewal also updates the modification time, which therefore replaces a missing or implausible time.
     int64_t renewed_ns = token ? token->time_ns : INT64_MAX;
@@ -105,7 +107,8 @@ class LockFileListing {
     }
     const int64_t now_ns = Clock::system().wall_ns();
     lock.since_renewal_ms = (now_ns - std::clamp<int64_t>(renewed_ns, 0, now_ns)) / kNsPerMs;
-    lock.is_stale = *lock.since_renewal_ms > io_.expire_ms() || (token && io_.is_abandoned(lock.file, *token));
+    const auto is_abandoned = [&](const LockToken& one) { return io_.is_abandoned(lock.file, one); };
+    lock.is_stale = *lock.since_renewal_ms > io_.expire_ms() || (token && std::ranges::all_of(tokens, is_abandoned));
     locks_.push_back(std::move(lock));
     return {};
   }
@@ -139,6 +142,7 @@ std::vector<ListedLock> LockManager::list() {
     const int64_t held_ms = (Clock::system().monotonic_ns() - lock_set.opened_ns) / kNsPerMs;
     for (const LockRequest& request : lock_set.requests) {
       locks.push_back({.path = request.path, .tree = request.tree, .owner = lock_set.owner_id, .held_ms = held_ms});
+      if (!request.holder_id.empty()) locks.back().holders = {request.holder_id};
     }
   }
   return locks;

@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <iterator>
+#include <ranges>
 #include <set>
 #include <utility>
 
@@ -12,9 +14,9 @@
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
-#include "ragfs/locks/manager/adoption.h"
 #include "ragfs/locks/manager/lock_steps.h"
 #include "ragfs/locks/manager/lock_store.h"
+#include "ragfs/locks/manager/lock_token.h"
 #include "ragfs/locks/manager/lock_wait.h"
 
 namespace ragfs {
@@ -26,7 +28,6 @@ constexpr int64_t kMaxPollIntervalMs = 400;
 // If several threads wait for the same lock, one polls it often, and the others poll at this interval. They cannot stop
 // altogether, because the lock may change so that it still blocks the polling thread but no longer blocks them.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
-constexpr size_t kMaxAdoptionsPerLockSet = 16;
 constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // the time that ~LockManager() has for all lock sets together
 
 LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
@@ -36,27 +37,19 @@ LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
   return ref;
 }
 
-// Compares in any order. std::is_permutation() would take quadratic time.
-bool has_lock_paths(const std::vector<LockRequest>& requests, const std::vector<std::string>& lock_paths) {
-  if (requests.size() != lock_paths.size()) return false;
-  std::multiset<std::string_view> held;
-  for (const LockRequest& request : requests) held.insert(request.lock_path);
-  return held == std::multiset<std::string_view>(lock_paths.begin(), lock_paths.end());
-}
-
 std::unexpected<Error> lock_set_error(std::string text) {
   return fail(ErrorCode::internal, "lock lease error: invalid lock request: " + std::move(text));
 }
 
-std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_view problem) {
-  return fail(ErrorCode::lock_conflict,
-              fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' {}", handoff.owner_id, problem));
+std::unexpected<Error> capability_error(std::string_view lease_ref) {
+  // OpenViking recognizes a lost lock set by this text.
+  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
 }
 
-// Keep the words "is no longer owned by". OpenViking looks for them in the error, and then acquires the locks again.
-std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
-  return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
-                                                    handoff.lock_paths.front(), handoff.owner_id));
+// Returns one request for each path.
+std::vector<LockRequest> requests_of_lock_set(std::vector<LockRequest> requests, const LockCaller& caller) {
+  for (LockRequest& request : requests) request.has_named_owner = !caller.owner_id.empty();
+  return deduplicated(std::move(requests));
 }
 
 }  // namespace
@@ -126,23 +119,40 @@ void LockManager::remove(const std::vector<LockRequest>& requests, std::string_v
   changed_.notify_all();
 }
 
-Error LockManager::record_conflict(const LockConflict& conflict, int64_t timeout_ms) {
-  ++counts_.conflicts_total;
-  conflicts_.push_back(conflict);
-  if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
-  return lock_timeout_error(timeout_ms);
+LockManager::Waiting::Waiting(LockManager& manager, const LockCaller& caller)
+    : manager_(manager), account_id_(caller.account_id), timer_(manager.wait_stats_) {
+  const MutexLock lock(manager_.mutex_);
+  manager_.waiting_.insert(account_id_);
 }
 
-Result<std::string> LockManager::owner_of(std::string_view owner_lock_set) {
+LockManager::Waiting::~Waiting() {
+  const MutexLock lock(manager_.mutex_);
+  manager_.waiting_.erase(manager_.waiting_.find(account_id_));
+}
+
+Error LockManager::report_timeout(LockConflict conflict, int64_t waited_ms, const LockCaller& caller) {
+  conflict.account_id = caller.account_id;
+  const MutexLock lock(mutex_);
+  ++conflicts_total_;
+  conflicts_.push_back(std::move(conflict));
+  if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
+  return lock_timeout_error(waited_ms);
+}
+
+Result<std::string> LockManager::owner_of(std::string_view owner_lock_set, const LockCaller& caller) {
   if (lock_sets_.size() >= kMaxLockSets) return fail(ErrorCode::would_block, "too many path-lock leases");
+  if (!caller.owner_id.empty()) return caller.owner_id;
   if (owner_lock_set.empty()) return random_uuid();
-  if (const LockSet* const lock_set = find_usable(owner_lock_set)) return lock_set->owner_id;
+  const LockSet* const lock_set = find_usable(owner_lock_set);
+  if (lock_set != nullptr && !is_revoked(*lock_set)) return lock_set->owner_id;
+  if (rules_.is_from_0_5_3()) return capability_error(owner_lock_set);
   return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lock_set));
 }
 
 LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
-                                      std::vector<std::string> adoptions) {
-  LockSetRef ref = borrowed_ref(random_uuid(), owner, requests);
+                                      std::vector<std::string> adoptions, const LockCaller& caller) {
+  const bool is_holder = !requests.empty() && !requests.front().holder_id.empty();
+  LockSetRef ref = borrowed_ref(is_holder ? requests.front().holder_id : random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
   std::vector<LockRequest> sorted = requests;
   sort_locks(sorted);  // for find_cover(); a handoff may list the locks in any order
@@ -150,17 +160,13 @@ LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, 
   lock_sets_[ref.lease_ref] = {.owner_id = owner,
                                .ownership_ref = ref.ownership_ref,
                                .requests = std::move(sorted),
+                               .account_id = caller.account_id,
                                .adoptions = std::move(adoptions)};
   return ref;
 }
 
-LockSetRef LockManager::open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
-                                     std::vector<std::string> adoptions) {
-  if (on_lock_set_) on_lock_set_(requests).run();
-  return open_lock_set(requests, owner, std::move(adoptions));
-}
-
 LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
+  if (store_ != nullptr || std::ranges::any_of(requests, &LockRequest::is_lock_set)) rules_.prepare(requests);
   {
     const MutexLock lock(mutex_);
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
@@ -211,7 +217,6 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
 LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                                      LockOutcome outcome, uint64_t seen) {
   const LockWait waiting;
-  const LockWaitStats::Timer timer(wait_stats_);
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter keeps processes from colliding again
   std::optional<std::string> polled;
   for (;; outcome = attempt(requests, owner)) {
@@ -228,7 +233,6 @@ LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockReques
     if (is_local || polled != lock_path) stop_polling(polled);
     if (!is_local && polled_.insert(lock_path).second) polled = lock_path;
 
-    ++counts_.waiting;
     if (is_local) {
       wait_for_local_holders(requests, owner, deadline);
     } else if (polled) {
@@ -238,7 +242,6 @@ LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockReques
     } else {
       wait_for_poller(lock_path, Deadline::earlier(deadline, Deadline::in_ms(kSharedPollIntervalMs)));
     }
-    --counts_.waiting;
     seen = changes_;
   }
 }
@@ -273,30 +276,33 @@ bool LockManager::wait_once(Deadline deadline) {
   return wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
 }
 
-Result<void> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+Result<void> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms,
+                                 const LockCaller& caller, std::string* conflicting_owner) {
   const LockTimeout timeout(timeout_ms);
   const uint64_t seen = store_ == nullptr ? 0 : changes();
   LockOutcome outcome = attempt(requests, owner);
   if (outcome && *outcome && (timeout_ms > 0 || (*outcome)->may_be_orphan)) {
+    const Waiting waiting(*this, caller);
     outcome = retry_until(timeout, requests, owner, outcome, seen);
   }
   RAGFS_RETURN_IF_ERROR(outcome);
   if (!*outcome) return {};
-  const MutexLock lock(mutex_);
-  return std::unexpected(record_conflict(**outcome, timeout_ms));
+  if (conflicting_owner != nullptr) *conflicting_owner = (*outcome)->owner;
+  return std::unexpected(report_timeout(**outcome, timeout_ms, caller));
 }
 
 Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
-                                        std::string_view owner_lock_set) {
-  requests = deduplicated(std::move(requests));
+                                        std::string_view owner_lock_set, const LockCaller& caller,
+                                        std::string* conflicting_owner) {
+  requests = requests_of_lock_set(std::move(requests), caller);
   Result<std::string> owner;
   {
     const MutexLock lock(mutex_);
-    owner = owner_of(owner_lock_set);
+    owner = owner_of(owner_lock_set, caller);
   }
   RAGFS_RETURN_IF_ERROR(owner);
-  RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms));
-  LockSetRef lock_set = open_lock_set(requests, *owner);
+  RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms, caller, conflicting_owner));
+  LockSetRef lock_set = open_lock_set(requests, *owner, /*adoptions=*/{}, caller);
   if (!is_interrupted()) return lock_set;
   // Release the lock set here, because an interrupted caller discards the result and could never release it.
   (void)release(lock_set.lease_ref, lock_set.ownership_ref);
@@ -304,23 +310,24 @@ Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64
 }
 
 Result<LockManager::Attempted> LockManager::try_acquire(const std::vector<LockRequest>& requests,
-                                                        std::string_view owner_lock_set) {
-  std::vector<LockRequest> unique_requests = deduplicated(requests);
+                                                        std::string_view owner_lock_set, const LockCaller& caller) {
+  std::vector<LockRequest> unique_requests = requests_of_lock_set(requests, caller);
   Result<std::string> owner;
   {
     const MutexLock lock(mutex_);
-    owner = owner_of(owner_lock_set);
+    owner = owner_of(owner_lock_set, caller);
     RAGFS_RETURN_IF_ERROR(owner);
   }
   const LockOutcome blocked = attempt(unique_requests, *owner);
   RAGFS_RETURN_IF_ERROR(blocked);
   if (*blocked) return **blocked;
-  return open_lock_set(unique_requests, *owner);
+  return open_lock_set(unique_requests, *owner, /*adoptions=*/{}, caller);
 }
 
-bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set) {
+bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set,
+                                     const LockCaller& caller) {
   const MutexLock lock(mutex_);
-  const Result<std::string> owner = owner_of(owner_lock_set);
+  const Result<std::string> owner = owner_of(owner_lock_set, caller);
   return owner && held_.conflict(requests, *owner).has_value();
 }
 
@@ -333,16 +340,11 @@ bool LockManager::is_in_lock_set(std::string_view path) {
   });
 }
 
-Error LockManager::report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms) {
-  const MutexLock lock(mutex_);
-  const auto blocked = held_.conflict(requests, "");
-  return record_conflict(blocked.value_or(LockConflict()), waited_ms);
-}
-
-Result<LockManager::Hold> LockManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
+Result<LockManager::Hold> LockManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms,
+                                            const LockCaller& caller, std::string* conflicting_owner) {
   // The owner ID must be globally unique only if other processes see it.
   std::string owner = store_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
-  RAGFS_RETURN_IF_ERROR(obtain(requests, owner, timeout_ms));
+  RAGFS_RETURN_IF_ERROR(obtain(requests, owner, timeout_ms, caller, conflicting_owner));
   return Hold(this, std::move(owner), std::move(requests));
 }
 
@@ -354,7 +356,18 @@ LockManager::LockSet* LockManager::find_usable(std::string_view lease_ref) {
 Result<LockManager::LockSet*> LockManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
   LockSet* const lock_set = find_usable(lease_ref);
   if (lock_set != nullptr && lock_set->ownership_ref == ownership_ref) return lock_set;
-  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
+  return capability_error(lease_ref);
+}
+
+Result<LockManager::LockSet*> LockManager::find_live(std::string_view lease_ref, std::string_view ownership_ref) {
+  RAGFS_ASSIGN_OR_RETURN(LockSet* const lock_set, find_owned(lease_ref, ownership_ref));
+  if (is_revoked(*lock_set)) return capability_error(lease_ref);
+  return lock_set;
+}
+
+bool LockManager::is_revoked(const LockSet& lock_set) const {
+  if (!rules_.has_holders() || store_ == nullptr) return false;
+  return usable_until(store_->renewed_at_ns(lock_set.requests, lock_set.owner_id), expire_ms_).expired();
 }
 
 void LockManager::drop_lock_set(std::string_view lease_ref) {
@@ -406,7 +419,7 @@ Result<LockStatus> LockManager::refresh(std::string_view lease_ref, std::string_
   std::string owner;
   {
     const MutexLock lock(mutex_);
-    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_live(lease_ref, ownership_ref));
     if (store_ == nullptr) return LockStatus::held;
     requests = lock_set->requests;
     owner = lock_set->owner_id;
@@ -416,150 +429,8 @@ Result<LockStatus> LockManager::refresh(std::string_view lease_ref, std::string_
 
 Result<LockSetRef> LockManager::describe(std::string_view lease_ref, std::string_view ownership_ref) {
   const MutexLock lock(mutex_);
-  RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+  RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_live(lease_ref, ownership_ref));
   return borrowed_ref(lease_ref, lock_set->owner_id, lock_set->requests);
-}
-
-Result<LockSetRef> LockManager::describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref) {
-  Result<LockSetRef> described = describe(lease_ref, ownership_ref);
-  if (described && store_ != nullptr) store_->expect_adoption(described->owner_id);
-  return described;
-}
-
-Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
-  LockSet parked;
-  {
-    const MutexLock lock(mutex_);
-    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
-    lock_set->state = State::parking;
-    parked = *lock_set;
-  }
-  // Offer the tokens to the next holder, and remove the locks from the in-memory table held_. They would otherwise stay
-  // there even after another process has taken over and released the lock set. But keep them in held_ if the tokens do
-  // not exclude other owners, because a lock has no token or a renewal has failed.
-  const bool tokens_suffice =
-      store_ != nullptr && store_->park(parked.requests, parked.owner_id) == LockStore::Parked::tokens_suffice;
-  const MutexLock lock(mutex_);
-  LockSet& lock_set = lock_sets_.find(lease_ref)->second;
-  RAGFS_DCHECK(lock_set.state == State::parking && lock_set.in_table);
-  lock_set.state = State::parked;
-  lock_set.in_table = !tokens_suffice;
-  if (tokens_suffice) remove(lock_set.requests, lock_set.owner_id);
-  return {};
-}
-
-Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
-  const auto matches = [&](const LockSet& lock_set) {
-    return lock_set.owner_id == handoff.owner_id && has_lock_paths(lock_set.requests, handoff.lock_paths);
-  };
-  auto at = lock_sets_.find(handoff.lease_ref);
-  if (at != lock_sets_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
-  // If the handoff's lock set ID (lease_ref) is not found, search by owner and lock paths. The ID changes whenever the
-  // lock set is taken over, and old OpenViking versions send none. Prefer a lock set that waits for a new holder (is
-  // parked). Any other match is either rejected below, or taken over while its holder still uses it.
-  if (at == lock_sets_.end()) {
-    at = std::ranges::find_if(lock_sets_,
-                              [&](const auto& entry) { return entry.second.is_parked() && matches(entry.second); });
-  }
-  if (at == lock_sets_.end())
-    at = std::ranges::find_if(lock_sets_, [&](const auto& entry) { return matches(entry.second); });
-  if (at == lock_sets_.end()) return std::string();
-  const LockSet& lock_set = at->second;
-  RAGFS_RETURN_IF_ERROR(check_claims(handoff, lock_set.requests));
-  if (lock_set.is_busy() || (!lock_set.adoptions.empty() && !lock_set.is_parked())) {
-    const bool is_repeated = std::ranges::any_of(lock_sets_, [&](const auto& entry) {
-      return matches(entry.second) && std::ranges::count(entry.second.adoptions, handoff.lease_ref) > 0;
-    });
-    if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
-      return handoff_error(handoff, "was already adopted");
-    }
-    // A second job has its own handoff for the same locks. "" makes the caller open a separate lock set for it.
-    return std::string();
-  }
-  // Only old OpenViking versions, which send no lease_ref, may take over a lock set before hand_off() was called.
-  if (!lock_set.is_parked() && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
-  return at->first;
-}
-
-Result<LockSetRef> LockManager::adopt(const LockHandoff& handoff) {
-  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
-  const std::string key = handoff.owner_id + handoff.lease_ref + std::ranges::min(handoff.lock_paths);
-  {
-    const MutexLock lock(mutex_);
-    if (!adopting_.insert(key).second) return handoff_error(handoff, "was already adopted");
-  }
-  Result<LockSetRef> lock_set = adopt_once(handoff);
-  const MutexLock lock(mutex_);
-  adopting_.erase(key);
-  return lock_set;
-}
-
-// Takes over (adopts) the lock set that `handoff` describes. There are three cases:
-// - No lock set of this process matches: adopt_remote() takes over the tokens of another process.
-// - A lock set that was handed off (parked) matches: adopt_local() replaces it with a new lock set.
-// - A lock set that is still in use matches: a second lock set with the same owner is opened. Old OpenViking versions
-//   adopt without calling hand_off(), and later release both the first and the second lock set.
-Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
-  std::string lease_ref;
-  LockSet source;
-  {
-    const MutexLock lock(mutex_);
-    RAGFS_ASSIGN_OR_RETURN(auto found, find_handoff(handoff));
-    lease_ref = std::move(found);
-    if (!lease_ref.empty()) {
-      LockSet& lock_set = lock_sets_[lease_ref];
-      RAGFS_DCHECK(!lock_set.is_busy());
-      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // otherwise it stays usable
-      if (lock_set.adoptions.size() == kMaxAdoptionsPerLockSet) lock_set.adoptions.erase(lock_set.adoptions.begin());
-      lock_set.adoptions.push_back(handoff.lease_ref);
-      source = lock_set;
-    }
-  }
-  if (lease_ref.empty()) return adopt_remote(handoff);
-  if (source.is_parked()) return adopt_local(lease_ref, source, handoff);
-  RAGFS_RETURN_IF_ERROR(obtain(source.requests, source.owner_id, 0));
-  return open_lock_set(source.requests, source.owner_id, source.adoptions);
-}
-
-Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,
-                                            const LockHandoff& handoff) {
-  // Take back the tokens that this process has offered. After an error, the lock set stays on offer (parked), so that
-  // the caller can retry. If resume() reports `lost`, a token has expired or another process has taken it over, and the
-  // lock set is dropped.
-  const Result<LockStatus> resumed =
-      store_ == nullptr ? LockStatus::held : store_->resume(source.requests, source.owner_id);
-  {
-    const MutexLock lock(mutex_);
-    RAGFS_DCHECK(lock_sets_.at(lease_ref).state == State::adopting);
-    if (!resumed) {
-      lock_sets_[lease_ref].state = State::parked;
-      return std::unexpected(resumed.error());
-    }
-    if (resumed == LockStatus::held) held_.add(source.requests, source.owner_id);
-    drop_lock_set(lease_ref);
-  }
-  if (resumed == LockStatus::held) return open_adopted(source.requests, source.owner_id, source.adoptions);
-  store_->stop_renewing(source.requests, source.owner_id);
-  return adopt_remote(handoff);  // another process may have taken over the lock set and then offered it again
-}
-
-Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
-  if (store_ == nullptr) return no_longer_owned(handoff);
-  RAGFS_RETURN_IF_ERROR(start_renewal());
-  const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
-    if (renewal_.stopping()) return true;
-    const MutexLock lock(mutex_);
-    // Give up if another owner in this process has the locks. Another job of the same owner is no obstacle, because
-    // the two jobs share the tokens.
-    return held_.conflict(locks, handoff.owner_id).has_value();
-  });
-  RAGFS_RETURN_IF_ERROR(adopted);
-  if (!*adopted) return no_longer_owned(handoff);
-  {
-    const MutexLock lock(mutex_);
-    held_.add(**adopted, handoff.owner_id);
-  }
-  return open_adopted(**adopted, handoff.owner_id, {handoff.lease_ref});
 }
 
 Result<LockManager::Hold> LockManager::check_covers(std::string_view lease_ref,
@@ -595,14 +466,21 @@ Result<bool> LockManager::is_locked(const std::string& path, bool ignore_stale) 
   return store_->is_locked(path, ignore_stale);
 }
 
-LockReport LockManager::report() {
+LockReport LockManager::report(std::optional<std::string_view> account_id) {
+  const auto is_reported = [&](const auto& item) { return !account_id || item.account_id == *account_id; };
+  LockReport report;
   const MutexLock lock(mutex_);
-  LockReport report = counts_;
-  report.descendant_scans = held_.descendant_scans();
-  report.descendant_scan_ns = held_.descendant_scan_ns();
+  std::ranges::copy_if(conflicts_, std::back_inserter(report.conflicts), is_reported);
+  if (account_id) {  // the totals belong to no account
+    report.active = static_cast<uint64_t>(std::ranges::count_if(lock_sets_ | std::views::values, is_reported));
+    report.waiting = waiting_.count(*account_id);
+    return report;
+  }
   report.active = lock_sets_.size();
+  report.waiting = waiting_.size();
+  report.conflicts_total = conflicts_total_;
   if (store_ != nullptr) report.stale_removed = store_->stale_removed();
-  report.conflicts.assign(conflicts_.begin(), conflicts_.end());
+  if (store_ != nullptr) report.descendant_scans = store_->scans();
   return report;
 }
 

@@ -15,7 +15,8 @@
 // locked, but not usable. The receiver calls adopt() and gets a new lock set with the same owner and locks. Only one
 // adoption per handoff succeeds. Old OpenViking versions skip hand_off(), and their LockHandoff has no lease_ref. Such
 // a handoff may adopt a lock set of this process that is not parked. The original lock set then stays usable beside the
-// new one, and both must be released.
+// new one, and both must be released. From OpenViking 0.5.4 on, each lock set is a "holder" of its owner, and an
+// adoption replaces exactly the holder that the handoff names. LockProtocol has the differences between the versions.
 //
 // An in-memory table excludes the other owners in this process. With a LockStore, a lock also needs a token: a value
 // in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
@@ -43,6 +44,7 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/fs/lock_expiry.h"
+#include "ragfs/locks/manager/lock_protocol.h"
 #include "ragfs/locks/manager/lock_request.h"
 #include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/locks/manager/lock_timeout.h"
@@ -64,11 +66,10 @@ struct LockReport {
   // The number of current lock sets, including those that wait for a new holder. The locks that single mutations take
   // are not counted.
   uint64_t active = 0;
-  uint64_t waiting = 0;                 // threads now waiting in acquire() or hold()
+  uint64_t waiting = 0;                 // callers that wait for a lock now
   uint64_t stale_removed = 0;           // expired tokens that this process has removed
   uint64_t conflicts_total = 0;         // acquisitions that failed because of a conflict
-  uint64_t descendant_scans = 0;        // searches of the in-memory table for locks below a requested tree
-  uint64_t descendant_scan_ns = 0;      // the total duration of the descendant_scans
+  LatencySnapshot descendant_scans;     // the listings of subtrees in search of lock files
   std::vector<LockConflict> conflicts;  // the most recent conflicts, at most kMaxConflicts
 };
 
@@ -86,27 +87,52 @@ class LockManager {
   // before that time, its holder may have been killed, so an acquisition waits for it beyond its timeout
   // (lock_timeout.h). 0 disables this longer wait.
   explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {},
-                       int64_t started_ns = 0)
-      : expire_ms_(expire_ms), started_ns_(started_ns), store_(store), on_lock_set_(std::move(on_lock_set)) {}
+                       int64_t started_ns = 0, LockProtocol rules = {})
+      : expire_ms_(expire_ms),
+        started_ns_(started_ns),
+        rules_(rules),
+        store_(store),
+        on_lock_set_(std::move(on_lock_set)) {}
   // Releases all lock sets, but spends at most 3 s on that; tokens that are not removed by then expire. The tokens of
   // lock sets that have been handed off are never removed here, so that another process can still take them over.
   ~LockManager();
   LockManager(const LockManager&) = delete;
   LockManager& operator=(const LockManager&) = delete;
 
+  const LockProtocol& rules() const { return rules_; }
+
   // Takes the locks and returns a new lock set. Waits up to `timeout_ms` for conflicting locks. After a restart, it may
   // wait longer, until the tokens of a killed process have expired (lock_timeout.h).
   // `owner_lock_set` is the lease_ref of a lock set to join, "" for a new owner.
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
-  Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set);
+  // After a timeout, `conflicting_owner` receives the owner of the lock that has blocked the last attempt, or "".
+  Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set,
+                             const LockCaller& caller = {}, std::string* conflicting_owner = nullptr);
   // try_acquire() makes one attempt of acquire(), and returns the new lock set or the conflict. It does not count a
   // conflict in the LockReport, because the caller will retry.
   using Attempted = std::variant<LockSetRef, LockConflict>;
-  Result<Attempted> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
+  Result<Attempted> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lock_set,
+                                const LockCaller& caller = {});
   // Whether another owner in this process holds a conflicting lock.
-  bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
+  bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set,
+                          const LockCaller& caller = {});
   // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
-  Error report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms);
+  Error report_timeout(LockConflict conflict, int64_t waited_ms, const LockCaller& caller);
+
+  // Exists while a caller waits for another owner's lock, so that the wait appears in report() and wait_stats().
+  // Callers that retry try_acquire() create one themselves. `manager` must outlive it.
+  class Waiting {
+   public:
+    Waiting(LockManager& manager, const LockCaller& caller);
+    ~Waiting();
+    Waiting(const Waiting&) = delete;
+    Waiting& operator=(const Waiting&) = delete;
+
+   private:
+    LockManager& manager_;
+    const std::string account_id_;
+    const LockWaitStats::Timer timer_;
+  };
 
   // The locks of one operation. The destructor releases them, unless they belong to a lock set.
   class Hold {
@@ -132,10 +158,11 @@ class LockManager {
   };
   // Takes the locks for a new owner without creating a lock set. Waits like acquire().
   // Errors: lock_conflict; those of LockStore::acquire().
-  Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
+  Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms, const LockCaller& caller = {},
+                    std::string* conflicting_owner = nullptr);
 
   // The methods that take an `ownership_ref`, the holder's secret from LockSetRef, fail if it is wrong, or if the lock
-  // set is unknown, handed off or being released.
+  // set is unknown, handed off or being released. If there are holders, a lost lock set can only be released.
   // Errors: invalid_argument `owned lease capability does not match ref 'R'`.
   Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
   // Releases the locks whose lock paths are listed. The lock set keeps its other locks.
@@ -155,7 +182,11 @@ class LockManager {
   // Takes over a lock set that this or another process has handed off. The result has a new lease_ref and
   // ownership_ref. May wait until the token of another process is renewed or expires (adoption.h).
   // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
-  Result<LockSetRef> adopt(const LockHandoff& handoff);
+  // From OpenViking 0.5.3 on, also fail_needing_recovery() (lock_protocol.h).
+  Result<LockSetRef> adopt(const LockHandoff& handoff, const LockCaller& caller = {});
+  // Releases a lock set that this process has handed off, and whose job will not run. Does nothing if the lock set is
+  // unknown, as it is after an adoption. Errors: invalid_argument if it is not parked, or has another owner.
+  Result<void> abandon(std::string_view lease_ref, std::string_view owner_id);
 
   // Checks that the lock set covers `requests` and that no other process has taken its locks.
   // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
@@ -167,9 +198,9 @@ class LockManager {
   // Ends background renewal permanently. Afterwards a token is renewed only when its lock set is used. Idempotent.
   // Called at shutdown, for example by the Python client's close().
   void stop_renewal();
-  LockReport report();
-  // Callers that retry try_acquire() time their own waits.
-  LockWaitStats& wait_stats() { return wait_stats_; }
+  // With `account_id`, reports only the lock sets, waits and conflicts of the callers with that account.
+  LockReport report(std::optional<std::string_view> account_id = {});
+  const LockWaitStats& wait_stats() const { return wait_stats_; }
   // Returns the locks of this process's lock sets. It omits lost ones, and those that single mutations take.
   std::vector<ListedLock> list();
   // Whether a LockStore shares the locks with other processes. If so, a waiter must poll to notice their releases.
@@ -186,12 +217,14 @@ class LockManager {
   // The states of a lock set, and the methods that change them. A "parked" lock set waits for a new holder to adopt it.
   // release():  usable -> releasing -> erased
   // hand_off(): usable -> parking -> parked; erased when its tokens are lost, or adopted by another process
+  // abandon():  parked -> releasing -> erased
   // adopt():    parked -> adopting -> replaced by a new lock set, or parked again after an error
   enum class State : uint8_t { usable, releasing, parking, parked, adopting };
   struct LockSet {
     std::string owner_id;
     std::string ownership_ref;
     std::vector<LockRequest> requests;
+    std::string account_id = {};
     State state = State::usable;
     // The IDs (LockHandoff::lease_ref) of the recent handoffs through which this lock set was taken over. While the
     // lock set is held, adopt() refuses those handoffs if they arrive again. Old OpenViking versions send handoffs
@@ -212,7 +245,8 @@ class LockManager {
   // Removes the locks from held_ and wakes the waiters.
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks to held_ and creates their tokens. Waits up to `timeout_ms` for conflicting locks.
-  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
+  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms,
+                      const LockCaller& caller = {}, std::string* conflicting_owner = nullptr);
   // Tries once, without waiting, to add the locks to held_ and create their tokens.
   LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
   // Whether the callback on_lock_set_ must be called for `requests`. It is called for lock sets, but not for the locks
@@ -264,11 +298,14 @@ class LockManager {
   Result<LockSetRef> adopt_local(const std::string& lease_ref, const LockSet& source, const LockHandoff& handoff);
   // Takes over the tokens that another process has handed off, and opens a lock set for them.
   Result<LockSetRef> adopt_remote(const LockHandoff& handoff);
-  // Returns the owner ID of `owner_lock_set`, or a new ID if it is "". Errors: invalid_argument; would_block.
-  Result<std::string> owner_of(std::string_view owner_lock_set) RAGFS_REQUIRES(mutex_);
+  // Replaces the holder that `handoff` names by a new lock set, whichever process has that holder.
+  Result<LockSetRef> adopt_holder(const LockHandoff& handoff);
+  // Returns the owner ID of `owner_lock_set`, or the caller's, or a new one. Errors: invalid_argument; would_block.
+  Result<std::string> owner_of(std::string_view owner_lock_set, const LockCaller& caller) RAGFS_REQUIRES(mutex_);
   // Registers a new lock set for locks that are already in held_.
   LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
-                           std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
+                           std::vector<std::string> adoptions = {}, const LockCaller& caller = {})
+      RAGFS_EXCLUDES(mutex_);
   // Registers a new lock set for locks that were taken over from another holder. First makes the cache revalidate the
   // locked files, through on_lock_set_.
   LockSetRef open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
@@ -276,8 +313,12 @@ class LockManager {
   // Returns the lock set, or nullptr if it is unknown, has been handed off, or is being released.
   LockSet* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
   Result<LockSet*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
-  // Counts the conflict and returns the timeout error for the caller.
-  Error record_conflict(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
+  // Like find_owned(), but also fails if is_revoked().
+  Result<LockSet*> find_live(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
+  // Whether the lock set is a holder whose tokens are lost or about to expire.
+  bool is_revoked(const LockSet& lock_set) const;
+  // The error for a handoff whose tokens cannot be taken over.
+  std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) const;
   void drop_lock_set(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
 
   struct TextHash {
@@ -287,6 +328,7 @@ class LockManager {
 
   const int64_t expire_ms_;
   const int64_t started_ns_;
+  const LockProtocol rules_;
   LockStore* const store_;
   const LockSetObserver on_lock_set_;
   std::atomic<uint64_t> next_operation_{1};
@@ -301,7 +343,8 @@ class LockManager {
   // One key for each LockHandoff that a running adopt() call is processing, so that a second call for it is refused.
   std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
-  LockReport counts_ RAGFS_GUARDED_BY(mutex_);
+  uint64_t conflicts_total_ RAGFS_GUARDED_BY(mutex_) = 0;
+  std::multiset<std::string, std::less<>> waiting_ RAGFS_GUARDED_BY(mutex_);  // the account of each Waiting
   // erase_lost_handoffs() has its own task, because it may have to wait for a lock file whose storage hangs, and that
   // must not delay the renewal of other tokens.
   PeriodicTask cleanup_{"ragfs-locks", [this] { return erase_lost_handoffs(); }};

@@ -13,7 +13,9 @@
 namespace ragfs {
 namespace {
 
-bool file_depends_on_kind(const LockRequest& request) { return request.is_lock_set() || request.tree; }
+bool file_depends_on_kind(const LockRequest& request) {
+  return !request.is_beside && (request.is_lock_set() || request.tree);
+}
 
 // True if the lock file is inside the path, if that has this kind. `kind` is empty if the path is missing. A lock set
 // that locks the subtree of a missing path treats that path as a directory.
@@ -26,7 +28,8 @@ bool has_inner_file(const LockRequest& request, std::optional<FileKind> kind) {
 void set_kind(LockRequest& request, std::optional<FileKind> kind) {
   request.hints.is_directory = kind == FileKind::directory;
   request.hints.has_parent = request.hints.has_parent || kind.has_value();
-  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, has_inner_file(request, kind));
+  if (!request.is_lock_set() || request.is_beside) return;
+  request.lock_path = lock_set_file_path(request.path, has_inner_file(request, kind));
 }
 
 // Returns the lock file of `request`. For a lock set, the file was chosen earlier and is in `lock_path`. A single
@@ -35,7 +38,7 @@ void set_kind(LockRequest& request, std::optional<FileKind> kind) {
 // from being removed, or be written through a symbolic link.
 std::string lock_file_of(const LockRequest& request) {
   if (request.is_lock_set()) return normalized_lock_path(request.lock_path);
-  const bool is_inside = request.tree && request.hints.is_directory == true;
+  const bool is_inside = request.tree && !request.is_beside && request.hints.is_directory == true;
   return is_inside ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
 }
 
@@ -58,8 +61,12 @@ LockOutcome LockPlanner::choose_file(LockRequest& request) const {
 // the file inside the directory. So a tree lock uses the sidecar only if the backend has said that the path is no
 // directory.
 bool LockPlanner::try_choose_file(LockRequest& request) const {
-  if (!file_depends_on_kind(request)) return true;
+  if (!request.is_lock_set() && !request.tree) return true;
   const auto kind = io_.last_known_kind(request.path);
+  if (request.is_beside) {
+    if (kind) set_kind(request, *kind);
+    return true;
+  }
   if (!kind || (request.tree && !has_inner_file(request, *kind))) return false;
   set_kind(request, *kind);
   return true;
@@ -82,7 +89,8 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
     if (io_.is_shared(request.path)) locked.push_back(std::move(target));
     add_mounts_below(request, locked);
     if (request.tree && io_.is_known_directory(request.path)) trees.push_back(request.path);
-    if (!request.tree && request.make_parents && !request.hints.has_parent && io_.has_high_latency(request.path)) {
+    const bool needs_parent = (!request.tree || request.is_beside) && request.make_parents;
+    if (needs_parent && !request.hints.has_parent && io_.has_high_latency(request.path)) {
       parents.emplace(parent_of_locked(request.path), false);
     }
   }
@@ -114,9 +122,8 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
   std::vector<std::string> other_trees;
   for (LockRequest& request : requests) {
     if (parents[parent_of_locked(request.path)]) request.hints.has_parent = true;
-    if (request.tree && request.hints.is_directory == true && !searched.contains(request.path)) {
-      other_trees.push_back(request.path);
-    }
+    const bool may_be_directory = request.hints.is_directory.value_or(request.is_beside);
+    if (request.tree && may_be_directory && !searched.contains(request.path)) other_trees.push_back(request.path);
   }
   return find_below(other_trees);
 }
@@ -130,7 +137,9 @@ void LockPlanner::add_mounts_below(const LockRequest& request, std::vector<LockT
                        .file = directory_lock_path(mount.path.text()),
                        .tree = true,
                        .has_directory = true,
-                       .of_lock_set = request.is_lock_set()});
+                       .of_lock_set = request.is_lock_set(),
+                       .is_directory = true,
+                       .holder_id = request.holder_id});
   }
 }
 
@@ -141,9 +150,11 @@ Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& reque
     if (!request.is_lock_set() && !request.hints.is_directory) {
       if (const LockOutcome looked_up = choose_file(chosen); !looked_up) return std::unexpected(looked_up.error());
     }
-    const bool is_directory = chosen.hints.is_directory == true;
+    // The sidecar of a mount point would be outside the storage that the other processes of that mount search.
+    const bool is_mount_point = request.is_beside && io_.mount_of(request.path).text() == request.path;
+    const bool is_directory = is_mount_point || chosen.hints.is_directory == true;
     const std::string inner = directory_lock_path(request.path);
-    const std::string file = lock_file_of(chosen);
+    const std::string file = is_mount_point ? inner : lock_file_of(chosen);
     if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
     // A lock file beside a mount point is in the enclosing mount. If no other process can reach that mount, the path
     // gets no lock file, and only LockManager's in-memory table holds the lock.
@@ -153,7 +164,9 @@ Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& reque
                          .tree = request.tree,
                          .make_parents = request.make_parents,
                          .has_directory = file == inner ? is_directory : chosen.hints.has_parent,
-                         .of_lock_set = request.is_lock_set()});
+                         .of_lock_set = request.is_lock_set(),
+                         .is_directory = is_directory || file == inner,
+                         .holder_id = request.holder_id});
     }
   }
   add_mounts_below(request, targets);

@@ -14,6 +14,13 @@
 
 namespace ragfs {
 
+// The guard, which holds the lock while the directory is gone, always locks the whole subtree, because that covers a
+// lock of the path alone too. `of_lock_set` lets a job that is resumed after a restart take over the guard of its
+// earlier run.
+LockTarget FileLockStore::guard_target(const std::string& dir) {
+  return {.path = dir, .file = sidecar_lock_path(dir), .tree = true, .of_lock_set = true};
+}
+
 Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
   releases_.wait_for(dir.text(), /*tree=*/true);
   Removal removal;
@@ -33,7 +40,7 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
     file->on_removal_begun();
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr || !file->may_be_restored()) continue;
-    RAGFS_RETURN_IF_ERROR(removal.guard(*file));
+    if (!file->has_dropped_guard) RAGFS_RETURN_IF_ERROR(removal.guard(*file));
   }
   return removal;
 }
@@ -44,10 +51,7 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
 // remove it. But its own lock file exists by then, so our search finds that file, and we delay the removal. The other
 // process then finds our lock file inside the directory and withdraws.
 Result<void> FileLockStore::Removal::guard(File& file) {
-  // The guard, which holds the lock while the directory is gone, always locks the whole subtree, because that covers a
-  // lock of the path alone too. `of_lock_set` lets a job that is resumed after a restart take over the guard of its
-  // earlier run.
-  LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true, .of_lock_set = true};
+  LockTarget target = guard_target(file.path);
   if (!store_->is_shared(target.file)) return {};
   // Wait for at most a third of the expiry time, because `file` is not renewed during the wait.
   const Deadline deadline = Deadline::in_ms(store_->io_.expire_ms() / 3);
@@ -89,16 +93,14 @@ bool FileLockStore::Removal::remove_lock_files() {
   const auto names = store_->io_.list(dir_);
   if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
   RAGFS_PAUSE_POINT("lock_files.listed");
-  std::map<std::string_view, FilePtr> held;
+  std::multimap<std::string_view, FilePtr> held;  // a file has an entry for each holder
   for (const FilePtr& file : files_) held.emplace(file->name, file);
   std::vector<FilePtr> own;
   for (const std::string& name : *names) {
     const std::string file = fmt::format("{}/{}", dir_, name);
-    if (const auto at = held.find(file); at != held.end()) {
-      own.push_back(at->second);
-    } else if (!store_->search_.remove_if_stale(file)) {
-      return false;
-    }
+    const auto [first, last] = held.equal_range(file);
+    if (first == last && !store_->search_.remove_if_stale(file)) return false;
+    for (auto at = first; at != last; ++at) own.push_back(at->second);
   }
   return std::ranges::all_of(own, [&](const FilePtr& file) {
     const Exclusive exclusive(*store_, *file);

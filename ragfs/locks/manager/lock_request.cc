@@ -39,6 +39,11 @@ std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
   return requests;
 }
 
+bool have_same_locks(const std::vector<LockRequest>& a, const std::vector<LockRequest>& b) {
+  return std::ranges::equal(
+      a, b, [](const LockRequest& x, const LockRequest& y) { return x.path == y.path && x.tree == y.tree; });
+}
+
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request) {
   const LockRequest* cover = nullptr;
   for (std::string_view path = request.path;; path = parent_of_locked(path)) {

@@ -26,6 +26,11 @@ struct LockRequest {
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
   LockHints hints = {};      // what LockStore::probe() has found out about `path`
   uint64_t grant_id = 0;     // tells equal requests of one owner apart; set by LockStore::begin_grant()
+  // LockProtocol::prepare() sets these two.
+  bool is_beside = false;      // the lock file is a sidecar (lock_names.h), even for a directory
+  std::string holder_id = {};  // the token's holder (lock_token.h); "" for a token of the old format
+  // The caller has named the owner, so other processes may have locks of the same owner.
+  bool has_named_owner = false;
 
   bool is_lock_set() const { return !lock_path.empty(); }
 };
@@ -43,6 +48,15 @@ struct LockConflict {
   // renewed since that start, and is still valid or has expired only in the last 5 s. Always false if `is_running` or
   // `has_kernel_locks` is set. LockManager sets it to extend the wait for the lock (lock_timeout.h).
   bool may_be_orphan = false;
+  std::string account_id = {};  // of the refused request; set only in a LockReport
+};
+
+// The caller of an acquisition.
+struct LockCaller {
+  std::string account_id = {};  // only for LockManager::report(); "" if unknown
+  // The owner of the new lock set, for a job that must acquire its locks again after a failed adoption. Requires
+  // LockProtocol::has_holders().
+  std::string owner_id = {};
 };
 
 // The result of an attempt or of a search: no conflict, a conflict, or an error.
@@ -65,6 +79,12 @@ struct LockHandoff {
   std::vector<std::string> lock_paths;  // the LockRequest::lock_path of each lock of the lock set
   // The locks that the lock set claims to hold. Their `lock_path` is not set. Empty for old OpenViking versions.
   std::vector<LockRequest> covered;
+  // OpenViking 0.5.3 has added the mode (LockProtocol::handle_mode()), and 0.5.4 the holder whose tokens are handed
+  // off.
+  std::string handle_mode = {};
+  std::optional<std::string> holder_id = {};
+  // LockManager sets this if its own process has handed the locks off, so that those without a token are held too.
+  bool is_local = false;
 };
 
 // Returns a lock_conflict error with the message `lock acquire timed out after Nms`.
@@ -78,6 +98,8 @@ std::string_view parent_of_locked(std::string_view path);
 void sort_locks(std::vector<LockRequest>& requests);
 // Sorts the requests, and keeps one per path, preferring a tree lock.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
+// Whether both lists have the same paths and kinds, in the same order.
+bool have_same_locks(const std::vector<LockRequest>& a, const std::vector<LockRequest>& b);
 // Returns the outermost element of `held` that covers `request`, or nullptr. `held` must be in the order of
 // sort_locks(). A tree lock covers every request at or below its path. An exact lock covers only an exact request for
 // the same path.

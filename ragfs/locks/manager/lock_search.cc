@@ -99,16 +99,19 @@ LockOutcome LockSearch::check(const Location& file, const Result<Bytes>& content
     return lock_io_error(content.error());
   }
   const std::string_view text = content->view();
-  const Result<LockToken> token = parse_lock_token(text);
-  if (token) {
-    // A token is stale before it expires if this process has given it up, or if it names the process that acquired the
-    // lock and that process has exited. Handle such a token before comparing the owners, because the leftover file
-    // would also keep its own owner from creating the lock file again.
-    const bool abandoned = query.stale != StaleTokens::count && io_.is_abandoned(file.path.text(), *token);
-    if (abandoned && dismiss_stale(file, text, token->tree, query.stale)) return std::nullopt;
-    if (token->owner_id() == query.owner) return std::nullopt;
-    if (trees_only && !token->tree) return std::nullopt;
+  const Result<LockTokens> tokens = parse_lock_tokens(text);
+  if (!tokens) return conflict_unless_expired(file, text, std::unexpected(tokens.error()), query.stale);
+  // A token is stale before it expires if this process has given it up, or if it names the process that acquired the
+  // lock and that process has exited. Handle such a token before comparing the owners, because the leftover file
+  // would also keep its own owner from creating the lock file again.
+  LockTokens in_use = *tokens;
+  if (query.stale != StaleTokens::count) {
+    std::erase_if(in_use, [&](const LockToken& token) { return io_.is_abandoned(file.path.text(), token); });
   }
+  const LockToken token =
+      combined_token(in_use.empty() ? *tokens : in_use, query.stale == StaleTokens::count ? 0 : io_.oldest_valid_ns());
+  if (in_use.empty() && dismiss_stale(file, text, token.tree, query.stale)) return std::nullopt;
+  if (token.owner_id() == query.owner || (trees_only && !token.tree)) return std::nullopt;
   return conflict_unless_expired(file, text, token, query.stale);
 }
 
@@ -162,7 +165,8 @@ LockOutcome LockSearch::check_batch(std::span<const Candidate> candidates, const
       const std::string_view dir = parent_of_locked(candidate->file);
       if (!found && !candidate->trees_only && candidate->file == directory_lock_path(dir) && is_link(dir)) continue;
       if (!is_free(found)) return found;
-      if (candidate->must_exist && !content) return LockConflict{candidate->file, "", false};
+      const bool has_our_token = content && content->view().contains(candidate->holder_id);
+      if (candidate->must_exist && !has_our_token) return LockConflict{candidate->file, "", false};
     }
   }
   return std::nullopt;
@@ -172,6 +176,7 @@ Result<std::vector<LockSearch::Candidate>> LockSearch::lock_files_below(const st
   std::vector<Candidate> found;
   const auto top = io_.locate(dir);
   if (!top) return found;
+  const LatencyTimer timer(&io_.scans());
   LockSearchLister lister(*top->backend, top->within());
   for (std::vector<Path> pending{Path(top->within())}; !pending.empty();) {
     const Path current = std::move(pending.back());
@@ -197,17 +202,14 @@ LockOutcome LockSearch::find_at_or_above(std::span<const LockTarget> targets, co
   std::map<std::string_view, size_t> first_candidates;
   std::set<std::string_view> skipped;
   for (const LockTarget& target : targets) {
-    const std::string_view start =
-        query.source == LockSource::storage ? target.path : io_.skip_free_directories(target.path);
-    for (std::string_view at = start; at != query.outer_path && first_candidates.emplace(at, candidates.size()).second;
-         at = parent_of_locked(at)) {
+    for (std::string_view at = target.path;
+         at != query.outer_path && first_candidates.emplace(at, candidates.size()).second; at = parent_of_locked(at)) {
       // A directory can have a lock file inside it, and another beside it (the sidecar). The holder of the directory's
       // lock creates the sidecar before removing the directory. So read the inner file first: if that is already gone,
       // the sidecar exists, and the lock is not missed.
       candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
       if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
     }
-    if (start != target.path) continue;
     for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
       own.trees_only = false;
     }
@@ -237,7 +239,7 @@ LockOutcome LockSearch::check_created(std::span<const LockTarget> targets, std::
                                       LockSource source) const {
   std::vector<Candidate> created;
   for (const LockTarget& target : targets) {
-    if (target.is_created) created.push_back({.file = target.file, .must_exist = true});
+    if (target.is_created) created.push_back({.file = target.file, .must_exist = true, .holder_id = target.holder_id});
   }
   return check_all(created, {.owner = owner, .stale = StaleTokens::count, .source = source});
 }

@@ -48,8 +48,9 @@ class LockSearch {
   using Location = LockFileIo::Location;
   struct Candidate {
     std::string file;
-    bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
-    bool must_exist = false;  // if this lock file is missing, report a conflict
+    bool trees_only = false;          // only a tree lock in this file conflicts; set for the lock files of ancestors
+    bool must_exist = false;          // if this lock file is missing, report a conflict
+    std::string_view holder_id = {};  // with `must_exist`, also if the file lacks this holder
   };
 
   bool is_link(std::string_view path) const;

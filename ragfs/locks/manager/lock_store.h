@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/latency_histogram.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/locks/manager/listed_lock.h"
@@ -84,6 +85,8 @@ class LockStore {
   virtual LockOutcome find_holder(const Requests& requests) = 0;
   // The number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
+  // The listings of subtrees with which this object has searched for lock files.
+  virtual LatencySnapshot scans() const { return {}; }
 
   // Renews all tokens. Must be called at intervals shorter than a token's lifetime. Returns early when `stop` becomes
   // true. Slow renewals may continue in the background.
@@ -104,6 +107,9 @@ class LockStore {
   // Tells this object that a lock set of `owner` is about to be passed to a new holder. From now on, another process
   // may take over (adopt) the tokens, even before park() offers them.
   virtual void expect_adoption(const std::string& /*owner*/) {}
+  // Follows expect_adoption() if `requests` have a holder. Removes the suffix that names this process from their
+  // tokens, because OpenViking's own module looks for the plain ID of the holder.
+  virtual void allow_adoption(const Requests& /*requests*/, const std::string& /*owner*/) {}
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
   // until another process adopts them; holds() is false afterwards.
   virtual Parked park(const Requests& requests, const std::string& owner) = 0;
@@ -116,6 +122,7 @@ class LockStore {
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Takes over (adopts) the tokens of a lock set that another process has handed off, and returns their locks. Returns
   // nothing if a token is missing, or if some other process has already adopted it and may still be running.
+  // If `handoff` names a holder, the locks in `handoff.covered` must have the ID of the new holder.
   // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the tokens do not provide, such as a
   // tree lock where the token locks only the path.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "ragfs/base/check.h"
-#include "ragfs/clock.h"
 #include "ragfs/locks/manager/lock_names.h"
 
 namespace ragfs {
@@ -51,13 +50,7 @@ std::optional<LockConflict> OwnerLockTable::conflict(const LockRequest& request,
   if (entries_.empty()) return std::nullopt;
   if (auto found = lock_at(request.path, owner)) return found;
   if (auto found = tree_lock_above(request.path, owner)) return found;
-  if (!request.tree) return std::nullopt;
-
-  const int64_t start_ns = Clock::system().monotonic_ns();
-  std::optional<LockConflict> found = lock_below(request.path, owner);
-  ++descendant_scans_;
-  descendant_scan_ns_ += static_cast<uint64_t>(Clock::system().monotonic_ns() - start_ns);
-  return found;
+  return request.tree ? lock_below(request.path, owner) : std::nullopt;
 }
 
 std::optional<LockConflict> OwnerLockTable::conflict(const std::vector<LockRequest>& requests, std::string_view owner) {

@@ -23,10 +23,6 @@ class OwnerLockTable {
   void add(const std::vector<LockRequest>& requests, const std::string& owner);
   void remove(const std::vector<LockRequest>& requests, std::string_view owner);
 
-  // The number and total duration of the searches below requested tree locks.
-  uint64_t descendant_scans() const { return descendant_scans_; }
-  uint64_t descendant_scan_ns() const { return descendant_scan_ns_; }
-
  private:
   struct Entry {
     std::string owner;
@@ -43,8 +39,6 @@ class OwnerLockTable {
   void remove_one(const LockRequest& request, std::string_view owner);
 
   std::map<std::string, std::vector<Entry>, std::less<>> entries_;  // by path
-  uint64_t descendant_scans_ = 0;
-  uint64_t descendant_scan_ns_ = 0;
 };
 
 }  // namespace ragfs

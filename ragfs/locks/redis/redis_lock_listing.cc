@@ -69,10 +69,13 @@ Result<std::vector<ListedLock>> RedisLockStore::list(const Context& ctx, PathVie
     for (size_t i = 0; i + 1 < fields.size(); i += 2) {
       // A malformed token conflicts like a tree lock, and never becomes stale.
       ListedLock lock{.path = fields[i].text.str(), .tree = true};
-      if (const Result<LockToken> token = parse_lock_token(fields[i + 1].text.view())) {
-        lock.tree = token->tree;
-        lock.owner = token->owner_id();
-        lock.since_renewal_ms = std::max<int64_t>(reply.items[0].integer - token->time_ns / kNsPerMs, 0);
+      if (const Result<LockTokens> tokens = parse_lock_tokens(fields[i + 1].text.view())) {
+        const int64_t now_ms = reply.items[0].integer;
+        const LockToken token = combined_token(*tokens, (now_ms - expire_ms_) * kNsPerMs);
+        lock.tree = token.tree;
+        lock.owner = token.owner_id();
+        lock.holders = holder_ids(*tokens);
+        lock.since_renewal_ms = std::max<int64_t>(now_ms - token.time_ns / kNsPerMs, 0);
         lock.is_stale = *lock.since_renewal_ms > expire_ms_;
       }
       if (lock.concerns(path)) locks.push_back(std::move(lock));

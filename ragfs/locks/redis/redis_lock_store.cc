@@ -28,6 +28,8 @@ constexpr size_t kMaxRenewalBatch = 512;
 // The loop after the functions looks for a conflict at each path, above it and, for a tree lock, below it. A malformed
 // token is a conflict and is never removed. The last loop writes the tokens; an existing token keeps its suffix and
 // kind T.
+// renewals_of() reads a token of either format (lock_token.h). It returns the time of the last renewal by any holder,
+// and that by a holder of a tree lock.
 // tokens_below() reads each hash once for all tree locks, because Redis serves no other client while a script runs.
 // Every mode reports conflicts:
 // - "acquire" removes the stale tokens that would conflict, and takes the locks if no conflict remains;
@@ -39,16 +41,30 @@ local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - expire_ms / 1000
 local removed = 0
+local function renewals_of(token)
+  local holders = string.match(token, '^v2|[^|]+|(.+)$')
+  if not holders then
+    local ns, kind = string.match(token, '^.*:(%d+):([ET])$')
+    return ns and ns / 1e9, kind == 'T' and ns / 1e9
+  end
+  local any, tree
+  for holder in string.gmatch(holders .. ',', '([^,]*),') do
+    local kind, ns = string.match(holder, '^[^:]+:([ET]):(%d+)$')
+    if not kind then return nil end
+    any = math.max(any or 0, ns / 1e9)
+    if kind == 'T' then tree = math.max(tree or 0, ns / 1e9) end
+  end
+  return any, tree
+end
 local function held_by_another(key, path, token, trees_only)
   if not token then return false end
-  local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
-  if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and kind == 'E') then return false end
-  if holder and ns / 1e9 < oldest and ARGV[3] ~= 'query_all' then
-    if ARGV[3] == 'query' then return false end
-    removed = removed + redis.call('HDEL', key, path)
-    return false
-  end
-  return true
+  local any, tree = renewals_of(token)
+  if not any then return true end
+  local holder = string.match(token, '^(.*):%d+:[ET]$')
+  if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and not tree) then return false end
+  if ARGV[3] == 'query_all' then return true end
+  if any < oldest and ARGV[3] ~= 'query' then removed = removed + redis.call('HDEL', key, path) end
+  return (trees_only and tree or any) >= oldest
 end
 local below, scanned = {}, {}
 for i = 2, #KEYS do

@@ -2,7 +2,8 @@
 //
 // The layout is that of upstream, OpenViking's own module (docs/internals/formats.md), so upstream and RAGFS exclude
 // each other. Each account below /local has one Redis hash, and all other paths share one more. In a hash, the field is
-// the locked path, and the value is the token `owner:time in ns:E|T` (E for an exact lock, T for a tree lock). One
+// the locked path, and the value is the token `owner:time in ns:E|T` (E for an exact lock, T for a tree lock). Tokens
+// with holders (lock_token.h) are respected, but never written. One
 // script acquires a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/`
 // or `/local` would span several hashes and is rejected. A failed release is queued and retried. If the queue already
 // has kMaxPendingReleases entries, the token is left to expire.

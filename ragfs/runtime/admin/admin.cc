@@ -82,6 +82,7 @@ Result<Json> admin_locks(const AdminCall& call) {
   Json list = Json::array();
   for (const ListedLock& lock : call.instance.locks().list()) {
     list.push_back({{"path", lock.path}, {"tree", lock.tree}, {"owner", lock.owner}, {"held_ms", *lock.held_ms}});
+    if (!lock.holders.empty()) list.back()["holders"] = lock.holders;
   }
   return Json{{"locks", std::move(list)}};
 }

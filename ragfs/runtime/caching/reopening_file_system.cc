@@ -103,11 +103,6 @@ bool ReopeningFileSystem::is_watched() {
   return parts->watch != nullptr && parts->watch->is_watching();
 }
 
-bool ReopeningFileSystem::is_free_of_lock_files(PathView path) {
-  const Pin parts = parts_.pin();
-  return parts->watch != nullptr && !is_outdated(*parts) && parts->watch->is_free_of_lock_files(path);
-}
-
 void ReopeningFileSystem::stop_caching(Deadline deadline) {
   ReopenableParts parts;  // the watch is destroyed after the lock is released
   {

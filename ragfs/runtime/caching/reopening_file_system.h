@@ -51,8 +51,6 @@ class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSyste
   std::shared_ptr<CachedFileSystem> cache();
   // True if inotify watches the directory, so that each read first learns of the changes by other programs.
   bool is_watched();
-  // See DirectoryWatcher::is_free_of_lock_files(). False if the directory is not watched.
-  bool is_free_of_lock_files(PathView path);
   // Whether the directory is known to have files on a non-local file system, which turns the cache off.
   bool is_non_local() const;
   // Stops serving hits, watching the directory and prefetching. Mutations are still appended to the invalidation log.

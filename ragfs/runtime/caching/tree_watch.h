@@ -24,7 +24,6 @@ class TreeWatch {
   DirectoryWatcher::Progress catch_up(int64_t timeout_ms) { return watcher_.catch_up(timeout_ms); }
   DirectoryWatcher::Progress try_catch_up() { return watcher_.try_catch_up(); }
   void handle_own_events() { watcher_.handle_own_events(); }
-  bool is_free_of_lock_files(PathView path) { return watcher_.is_free_of_lock_files(path); }
   bool is_watching() const { return watcher_.is_watching(); }
 
  private:

@@ -17,4 +17,12 @@ std::optional<LockAdvice> lock_provider_advice(const Config& config, const Stora
                               "only the Redis of ov.conf"};
 }
 
+Result<void> check_locks_are_visible(const PathLockConfig& pathlock) {
+  if (pathlock.provider != "sqlite" && pathlock.provider != "postgres") return {};
+  return fail(ErrorCode::read_only,
+              "OpenViking keeps its path locks in " + pathlock.provider +
+                  ", where this program cannot see them. Make the change through OpenViking, or stop the server and "
+                  "use a copy of ov.conf with storage.agfs.pathlock.provider \"filesystem\"");
+}
+
 }  // namespace ragfs

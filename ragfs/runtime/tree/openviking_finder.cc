@@ -13,9 +13,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/encryption/sealed_file.h"
-#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/reserved_paths.h"
-#include "ragfs/fs/walk.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs {
@@ -66,63 +64,19 @@ std::vector<Path> with_ancestors(const Path& dir) {
   return dirs;
 }
 
-struct DirectoryOnDisk {
-  std::vector<std::string> subdirectories;  // without symbolic links
-  bool has_guard = false;
-};
-
-// Reads at most `max_entries`. A directory that is missing or unreadable counts as empty.
-Result<DirectoryOnDisk> list_on_disk(const Path& dir, size_t max_entries) {
-  DirectoryOnDisk listed;
+// Reads at most `max_entries`, and omits symbolic links. A directory that is missing or unreadable counts as empty.
+Result<std::vector<std::string>> subdirectories_on_disk(const Path& dir, size_t max_entries) {
+  std::vector<std::string> listed;
   std::error_code error;
   for (std::filesystem::directory_iterator at(dir.text(), error), end; !error && at != end && max_entries-- > 0;
        at.increment(error)) {
     std::error_code ignored;  // the entry has been removed
-    std::string name = at->path().filename();
-    listed.has_guard = listed.has_guard || (name == kStorageGuardName && at->is_regular_file(ignored));
-    if (!at->is_symlink(ignored) && at->is_directory(ignored)) listed.subdirectories.push_back(std::move(name));
+    if (!at->is_symlink(ignored) && at->is_directory(ignored)) listed.push_back(at->path().filename());
   }
   if (!error) return listed;
   Error failure = error_from_errno(error.value(), "the search for OpenViking's storage");
   if (means_no_guard(failure)) return listed;
   return std::unexpected(std::move(failure));
-}
-
-// Returns the directories at or below `top` that have a guard file. `mount` is the location of the mount's root.
-Result<std::set<Path>> guarded_on_disk(const Context& ctx, const Path& top, const Path& mount) {
-  std::set<Path> guarded;
-  // A mutation of a symbolic link does not change its target, and none follows a link out of its mount.
-  std::error_code error;
-  const Result<Path> resolved = Path::parse(std::filesystem::canonical(top.text(), error).string());
-  if (error || !resolved || !resolved->view().is_within(mount) || std::filesystem::is_symlink(top.text(), error)) {
-    return guarded;
-  }
-  for (std::vector<Path> pending = {top}; !pending.empty();) {
-    if (ctx.should_stop()) return fail(ErrorCode::timeout, "the search for OpenViking's storage");
-    const Path dir = std::move(pending.back());
-    pending.pop_back();
-    RAGFS_ASSIGN_OR_RETURN(const DirectoryOnDisk listed, list_on_disk(dir, SIZE_MAX));
-    if (listed.has_guard) guarded.insert(dir);
-    for (const std::string& name : listed.subdirectories) {
-      if (Result<Path> child = Path::join(dir, name)) pending.push_back(*std::move(child));
-    }
-  }
-  return guarded;
-}
-
-Result<std::set<Path>> guarded_in_bucket(const Context& ctx, const std::shared_ptr<Backend>& bucket, const Path& top) {
-  std::set<Path> guarded;
-  BackendFileSystem files(bucket);
-  WalkSource source(files, ctx, {.names_only = true});
-  WalkRules rules;
-  rules.reach = WalkReach::all_listings;
-  rules.on_unreadable = [](PathView /*dir*/) {};
-  const Result<void> walked = walk(source, top, rules, [&](const WalkItem& item) -> Result<bool> {
-    if (item.info->name == kStorageGuardName && !item.info->is_dir()) guarded.emplace(item.path.parent());
-    return true;
-  });
-  if (!walked && !means_no_guard(walked.error())) return std::unexpected(walked.error());
-  return guarded;
 }
 
 }  // namespace
@@ -158,33 +112,6 @@ Result<std::vector<std::vector<OpenVikingStorage>>> OpenVikingFinder::find(const
                                                         : storages_among(locations_above(request), kinds));
   }
   return storages;
-}
-
-Result<std::vector<Path>> OpenVikingFinder::find_below(const Context& ctx, PathView dir) {
-  std::vector<Path> roots;
-  const Result<Path> top = Path::concat(location_, dir.relative_to(mount_path_));
-  if (!top) return roots;
-  const Context unconfined = context_for_locations(ctx);
-  std::set<Path> guarded;
-  if (mount_.has_local_dir()) {
-    RAGFS_ASSIGN_OR_RETURN(guarded, guarded_on_disk(unconfined, *top, location_));
-  } else {
-    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
-    RAGFS_ASSIGN_OR_RETURN(guarded, guarded_in_bucket(unconfined, bucket, *top));
-  }
-  guarded.erase(*top);  // find() has decided that it is no storage
-  // A directory is ordered before its subdirectories, so the outermost storage is found first.
-  std::set<PathView> accepted;
-  for (const Path& location : guarded) {
-    PathView outer = location;
-    while (!outer.is_root() && !accepted.contains(outer)) outer = outer.parent();
-    if (!outer.is_root()) continue;
-    RAGFS_ASSIGN_OR_RETURN(const bool is_storage, is_openvikings_guard(unconfined, location));
-    if (!is_storage) continue;
-    accepted.insert(location);
-    if (Result<OpenVikingStorage> storage = storage_at(location)) roots.push_back(std::move(storage->root));
-  }
-  return roots;
 }
 
 Result<OpenVikingStorage> OpenVikingFinder::storage_at(const Path& location) const {
@@ -321,8 +248,7 @@ Result<bool> OpenVikingFinder::is_openvikings_guard(const Context& ctx, const Pa
 Result<std::vector<Path>> OpenVikingFinder::signs_of_accounts(const Context& ctx, const Path& dir) {
   std::vector<std::string> names;
   if (mount_.has_local_dir()) {
-    RAGFS_ASSIGN_OR_RETURN(DirectoryOnDisk listed, list_on_disk(dir, kMaxListedAccounts));
-    names = std::move(listed.subdirectories);
+    RAGFS_ASSIGN_OR_RETURN(names, subdirectories_on_disk(dir, kMaxListedAccounts));
   } else {
     RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_bucket());
     const auto entries = bucket->read_dir(ctx, dir, {.max_entries = kMaxListedAccounts, .names_only = true});

@@ -47,9 +47,6 @@ class OpenVikingFinder {
   // a bucket, the guard files of all directories above the paths are read in one round. Errors: those of the bucket.
   Result<std::vector<std::vector<OpenVikingStorage>>> find(const Context& ctx,
                                                            std::span<const PathLockRequest> requests);
-  // Returns our paths of the storages below `dir`, which must be in the mount, and in no storage. Lists the whole
-  // subtree, except for directories that this user may not read. Errors: those of the disk or the bucket; timeout.
-  Result<std::vector<Path>> find_below(const Context& ctx, PathView dir);
   // Returns a mount of `storage` at OpenViking's path, without a cache or backups.
   MountConfig mount_of(const OpenVikingStorage& storage) const;
 

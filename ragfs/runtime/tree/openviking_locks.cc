@@ -42,15 +42,6 @@ bool takes_openviking_locks(const Config& config) {
   return !config.is_ov_conf && (provider == "memory" || (provider == "filesystem" && is_default));
 }
 
-OpenVikingLocks::OpenVikingLocks(const Instance& instance, const std::shared_ptr<MountTable>& table,
-                                 const std::shared_ptr<MountTable>& shared_backends)
-    : instance_(instance) {
-  Config config;
-  config.pathlock = instance.config().pathlock;
-  config.pathlock.provider = "filesystem";
-  locks_of_roots_ = std::make_shared<PathLocks>(path_locks_config(config, table, shared_backends, /*redis=*/nullptr));
-}
-
 Result<std::vector<std::vector<ForeignTree>>> OpenVikingLocks::find(const Context& ctx,
                                                                     std::span<const PathLockRequest> requests) {
   std::map<std::shared_ptr<KnownMount>, std::vector<size_t>> indexes_by_mount;
@@ -73,11 +64,6 @@ Result<std::vector<std::vector<ForeignTree>>> OpenVikingLocks::find(const Contex
   return trees;
 }
 
-Result<std::vector<Path>> OpenVikingLocks::find_below(const Context& ctx, PathView dir) {
-  const std::shared_ptr<KnownMount> mount = searchable_mount_of(dir);
-  return mount == nullptr ? std::vector<Path>() : mount->finder->find_below(ctx, dir);
-}
-
 std::shared_ptr<OpenVikingLocks::KnownMount> OpenVikingLocks::searchable_mount_of(PathView path) {
   const Result<Mount> mounted = instance_.table().mount_of(path);
   const std::shared_ptr<KnownMount> mount = mounted ? known(*mounted) : nullptr;
@@ -85,7 +71,7 @@ std::shared_ptr<OpenVikingLocks::KnownMount> OpenVikingLocks::searchable_mount_o
 }
 
 std::vector<std::shared_ptr<PathLocks>> OpenVikingLocks::opened() const {
-  std::vector<std::shared_ptr<PathLocks>> locks = {locks_of_roots_};
+  std::vector<std::shared_ptr<PathLocks>> locks;
   const MutexLock lock(mutex_);
   for (const auto& mount : mounts_ | std::views::values) {
     for (const auto& instance : mount->storages | std::views::values) locks.emplace_back(instance, &instance->locks());

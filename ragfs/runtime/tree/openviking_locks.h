@@ -27,14 +27,11 @@ bool takes_openviking_locks(const Config& config);
 
 class OpenVikingLocks final : public ForeignLocks {
  public:
-  // `instance` must outlive every call. `table` and `shared_backends` are those of its MountManager.
-  OpenVikingLocks(const Instance& instance, const std::shared_ptr<MountTable>& table,
-                  const std::shared_ptr<MountTable>& shared_backends);
+  // `instance` must outlive every call.
+  explicit OpenVikingLocks(const Instance& instance) : instance_(instance) {}
 
   Result<std::vector<std::vector<ForeignTree>>> find(const Context& ctx,
                                                      std::span<const PathLockRequest> requests) override;
-  Result<std::vector<Path>> find_below(const Context& ctx, PathView dir) override;
-  std::shared_ptr<PathLocks> locks_of_roots() const override { return locks_of_roots_; }
   // Returns the locks of the storages that have been found.
   std::vector<std::shared_ptr<PathLocks>> opened() const;
 
@@ -51,7 +48,6 @@ class OpenVikingLocks final : public ForeignLocks {
   Result<std::shared_ptr<Instance>> instance_of(KnownMount& mount, const OpenVikingStorage& storage);
 
   const Instance& instance_;
-  std::shared_ptr<PathLocks> locks_of_roots_;
   mutable Mutex mutex_;
   std::map<Path, std::shared_ptr<KnownMount>> mounts_ RAGFS_GUARDED_BY(mutex_);
 };
