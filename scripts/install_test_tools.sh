@@ -10,6 +10,7 @@
 #   etcd        build/etcd: etcd from Debian, unless it is on the PATH
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
 #   moto        build/moto: only the S3 server of build/venv, for `./run --demo openviking`
+#   openviking  build/openviking-newest: the newest OpenViking of the package index, for that demo
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount` and as an S3 store
 #   garage      build/garage: the S3 store Garage from conda-forge, for `./test storage_matrix`
@@ -70,6 +71,9 @@ install_from_pypi() {
 install_venv() { install_from_pypi build/venv '^[^#]'; }
 install_fsspec() { install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt; }
 install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
+
+# Delete the folder to get a newer release.
+install_openviking() { install_from_pypi build/openviking-newest . scripts/newest_openviking.txt; }
 
 # The SDK and the worker do not use Python, so the package for 3.11 also serves the versions that have none.
 install_yuanrong() {
@@ -207,7 +211,7 @@ flock 9
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
-    ceph | fsspec | garage | moto | volumes) "install_$part" ;;
+    ceph | fsspec | garage | moto | openviking | volumes) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

@@ -1,6 +1,6 @@
 # OpenViking's image with RAGFS (docs/guides/openviking.md). Build it at the top of the repository:
 #   docker build --file deploy/openviking/Dockerfile --tag openviking-ragfs .
-ARG OPENVIKING_IMAGE=ghcr.io/volcengine/openviking:v0.5.2
+ARG OPENVIKING_IMAGE=ghcr.io/volcengine/openviking:v0.6.0
 
 # Compiling in the same image gives a wheel for its Python and its glibc.
 FROM ${OPENVIKING_IMAGE} AS build
@@ -17,6 +17,5 @@ RUN --mount=from=build,source=/source/build/packages,target=/packages \
     pip --python /app/.venv/bin/python install --no-cache-dir --no-index --find-links /packages ragfs-python
 # Each further arena of glibc keeps freed memory, and makes this server no faster.
 ENV MALLOC_ARENA_MAX=2
-# OpenViking would use its own module if ours could not be loaded or did not support this version.
-RUN python -I -c "import sys; from openviking.pyagfs import RAGFSBindingClient as used; \
-    sys.exit(0 if hasattr(used, 'cache_stats') else 'OpenViking does not load RAGFS')"
+# Otherwise the server would fall back to OpenViking's own module, or stop.
+RUN python -I -c "from openviking.pyagfs import RAGFSBindingClient as used; used().cache_stats()"

@@ -48,7 +48,7 @@ class BorrowedLocks:
         """`has_storage`: the lender's `client` shares the storage, and may create directories and lock files in it."""
         self._native, self.client, self._mounts, self._has_storage = native, client, mounts, has_storage
         settings = native._settings()
-        self._expire_s, self._timeout_s = settings["lock_expire_secs"], settings["lock_timeout_secs"]
+        self._expire_s, self._timeout_s = float(settings["lock_expire_secs"]), float(settings["lock_timeout_secs"])
         self._is_shared = settings["lock_provider"] != "memory"
         self._leases: dict[str, _Lease] = {}  # by lease_ref; the lender holds as many
         self._mutex = threading.Lock()
@@ -180,7 +180,7 @@ class BorrowedLocks:
     def _covering_lease(self, reference: str, requests: list[Request]) -> _Lease:
         lease = self._leases.get(reference)
         try:
-            covered = lease and self._coverage(lease.value)
+            covered = self._coverage(lease.value) if lease else None
         except ValueError:  # the lender has given the lease up
             covered = None
             self._leases.pop(reference, None)

@@ -53,6 +53,12 @@ class BorrowedQueues:
     def _set_logs(self, logs: dict[str, str | None]) -> None:
         self._logs, self._prefixes = logs, tuple(logs)
 
+    def native_read(self, path: object) -> Callable[..., Any] | None:
+        """The lender's own read_async, if it has one and serves `path`. With it, a poll needs none of our threads."""
+        if self.owns(path) and self._services.client().has("read_async"):
+            return self._services.client().method("read_async")
+        return None
+
     def route_read(self, name: str, own: Callable[..., Any]) -> Callable[..., Any]:
         """Wraps a method whose first argument is a path, so that the lender gets its calls for queues."""
 

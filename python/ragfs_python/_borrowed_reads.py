@@ -67,6 +67,6 @@ class BorrowedReads:
         mount = max(containing, key=lambda mount: len(mount.path), default=None)
         if mount is None or mount.fstype != "localfs":
             return mount is not None
-        root = os.path.realpath(mount.parameters["local_dir"])
+        root = os.path.realpath(str(mount.parameters["local_dir"]))
         target = os.path.realpath(os.path.join(root, posixpath.relpath(normal, mount.path)))
         return os.path.commonpath([root, target]) == root

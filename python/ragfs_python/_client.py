@@ -33,6 +33,8 @@ def _asynchronous(
     name = method.__name__
 
     async def call(self: Any, /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
+        if name == "read" and args and (queues := self._routes.queues) and (read := queues.native_read(args[0])):
+            return await read(*args, **kwargs)
         return await run_method(self, name, args, kwargs, uses_default_executor=False)
 
     setattr(call, "__signature__", inspect.signature(method))

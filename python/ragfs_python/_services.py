@@ -55,6 +55,8 @@ class Services:
     def run_hooks(self, name: str, path: str, data: Any) -> None:
         """The lender runs its hooks before it looks for the mount, so a missing mount means that they have passed."""
         client = self._client_for_hooks()
+        if isinstance(data, memoryview):  # the lender would convert it one byte at a time
+            data = data.tobytes()
         try:
             client.call(name if client.has(f"{name}_async") else "write", path, data, ctx=_WITHOUT_LOCK)
         except Exception as error:

@@ -70,7 +70,8 @@ def _future_settings() -> tuple[dict[str, Any], list[Mount]]:
 
 def for_doctor(client_class: type) -> dict[str, Any]:
     """Has the line that the server will log, as `borrowed` or as `version_problem`."""
-    arguments, mounts, note = Arguments(os.environ.get("OPENVIKING_CONFIG_FILE")), [], ""
+    arguments, note = Arguments(os.environ.get("OPENVIKING_CONFIG_FILE")), ""
+    mounts: list[Mount] = []
     if _host.version() not in _plan.TESTED_VERSIONS:
         try:
             sections, mounts = _future_settings()

@@ -58,7 +58,8 @@ def create_system(folder: Path) -> Debian:
 def image(podman) -> str:
     dockerfile = (RECIPE / "Dockerfile").read_text().replace("\\\n", "")
     base = re.search(r"OPENVIKING_IMAGE=(\S+)", dockerfile)[1]
-    assert base.endswith(f"openviking:v{VERSION}")
+    newest_tested = re.findall(r'TESTED_VERSIONS = .*"([^"]+)"', (ROOT / "python/ragfs_python/_plan.py").read_text())[0]
+    assert base.endswith(f"openviking:v{newest_tested}")  # the stand-in has the version that the index offers
     podman.import_system(f"localhost/openviking-root:{VERSION}", create_system)
     podman.build_stand_in(base, BASE_IMAGE)
     check = dockerfile.rpartition("\nRUN ")[2].strip()

@@ -38,9 +38,12 @@ RELEASE = tuple(int(number) for number in re.findall(r"\d+", VERSION)[:3])
 
 
 def shared_environment() -> Path:
-    """The virtual environment with OpenViking. The first call installs it. Tests must not change it."""
-    if EXISTING:
-        return EXISTING
+    """The virtual environment with OpenViking. Tests must not change it."""
+    return EXISTING or pinned_environment()
+
+
+def pinned_environment() -> Path:
+    """The virtual environment with PINNED_VERSION. The first call installs it."""
     folder = ROOT / "build" / "openviking-venv"
     marker = folder / "requirements.sha256"  # written last, so an interrupted installation starts over
     digest = hashlib.sha256(sysconfig.get_python_version().encode() + REQUIREMENTS.read_bytes()).hexdigest()
@@ -119,10 +122,10 @@ class Environment:
     `module` is the file that OpenViking is expected to load. At first, this is its bundled module.
     """
 
-    def __init__(self, folder: Path):
+    def __init__(self, folder: Path, shared: Path | None = None):
         self.folder = folder
         self.python = folder / "bin" / "python3"
-        self._shared = shared_environment()
+        self._shared = shared or shared_environment()
         self.server_program = self._shared / "bin" / "openviking-server"
         self.uninstall()
 

@@ -185,6 +185,11 @@ class Server(Api):
         assert loaded_modules(self._pid()) == {self.environment.module}
         assert "cannot serve OpenViking" not in self.log()
 
+    def use(self, environment: Environment) -> None:
+        """Makes the next start() run in another environment."""
+        self.environment = environment
+        self._variables["PATH"] = environment.variables(home=self.folder)["PATH"]
+
     def stop(self) -> None:
         """Shuts the server down, as a service manager does."""
         self.process.terminate()

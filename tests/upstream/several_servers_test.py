@@ -1,22 +1,20 @@
 """Several processes of the real openviking-server share one tree: workers, replicas, and a rolling restart."""
 
 import contextlib
-import itertools
 import json
 import re
-import subprocess
 
 import pytest
 
 from harness.chat import Chat
 from harness.command import PROGRAM
 from harness.config import HITS, agfs_config
-from harness.fake_models import FakeModels
 from harness.hosts import Host
-from harness.openviking_environment import Environment, site_packages
+from harness.openviking_deployment import Deployment
+from harness.openviking_environment import site_packages
 from harness.openviking_server import Server, poll, s3_storage
-from harness.s3_servers import KEY, SECRET, responds
-from harness.support import reserved_port, run
+from harness.s3_servers import KEY, SECRET
+from harness.support import run
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -24,48 +22,10 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 NO_PINGS = "import uvicorn.supervisors.multiprocess as m; m.Process.is_alive = lambda p, **_: p.process.is_alive()\n"
 
 
-class Deployment:
-    """Creates servers that share the models and a vector database. OpenViking's embedded one allows one process."""
-
-    def __init__(self, stack: contextlib.ExitStack, folder):
-        self.stack, self.folder = stack, folder
-        self.environment = Environment(folder / "venv")
-        self.environment.install()
-        self.models = stack.enter_context(FakeModels())
-        port = stack.enter_context(reserved_port())
-        self.vectors = f"http://127.0.0.1:{port}"
-        command = [
-            self.environment.python,
-            "-m",
-            "uvicorn",
-            "--port",
-            str(port),
-            "--log-level",
-            "warning",
-            "openviking.storage.vectordb.service.server_fastapi:app",
-        ]
-        process = stack.enter_context(subprocess.Popen(command, env=self.environment.variables(folder), cwd=folder))
-        stack.callback(process.kill)
-        poll(lambda: responds(f"{self.vectors}/health"), "the vector database")
-        self._numbers = itertools.count()
-
-    def server(self, storage: dict, ragfs_config: dict | None = None, **variables: str) -> Server:
-        storage = {**storage, "vectordb": {"backend": "http", "url": self.vectors}}
-        return self.stack.enter_context(
-            Server(
-                self.environment,
-                self.folder / f"server{next(self._numbers)}",
-                {**self.models.settings(), "storage": storage},
-                {"python": HITS} | (ragfs_config or {}),
-                **variables,
-            )
-        )
-
-
 @pytest.fixture
 def deployment(tmp_path):
     with contextlib.ExitStack() as stack:
-        yield Deployment(stack, tmp_path)
+        yield Deployment(stack, tmp_path, {"python": HITS})
 
 
 def caching_processes(server: Server, mode: str) -> set[int]:
