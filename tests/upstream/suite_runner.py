@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from harness.fake_models import FakeModels
-from harness.openviking_environment import Environment, upstream_tests
+from harness.openviking_environment import EXISTING, Environment, upstream_tests
 
 HERE = Path(__file__).resolve().parent
 TEST_TIMEOUT_S = 120
@@ -49,12 +49,15 @@ EDITS = [
 
 
 def copy_tests(folder: Path) -> None:
-    shutil.copytree(upstream_tests(), folder)
+    """Another version than the pinned one may lack some of the edited files and texts."""
+    shutil.copytree(upstream_tests() / "tests", folder / "tests")
+    shutil.copy(upstream_tests() / "pyproject.toml", folder)
     for name, old, new in EDITS:
         file = folder / "tests" / name
-        text = file.read_text()
-        assert old in text, f"upstream's {name} no longer contains {old}; update EDITS"
-        file.write_text(text.replace(old, new))
+        text = file.read_text() if file.exists() else ""
+        assert old in text or EXISTING, f"upstream's {name} no longer contains {old}; update EDITS"
+        if old in text:
+            file.write_text(text.replace(old, new))
 
 
 def expand(patterns: list[str], folder: Path) -> list[str]:
@@ -63,7 +66,7 @@ def expand(patterns: list[str], folder: Path) -> list[str]:
     for pattern in patterns:
         files, separator, test = pattern.partition("::")
         found = sorted((folder / "tests").glob(files))
-        assert found, f"upstream has no tests/{files}"
+        assert found or EXISTING, f"upstream has no tests/{files}"
         arguments += [f"{file.relative_to(folder)}{separator}{test}" for file in found]
     return arguments
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.openviking_environment import Environment
+from harness.openviking_environment import EXISTING, VERSION, Environment
 from harness.openviking_server import s3_storage
 from harness.s3_servers import KEY, SECRET
 from harness.support import ROOT, build_lock
@@ -28,6 +28,7 @@ class Suite:
     min_mounting: int  # passed tests that mounted a backend, and thus did not run on a mock
 
 
+NEWER_STORAGE_TESTS = ("agfs/test_handoff_*.py", "agfs/test_localfs_*.py", "agfs/test_pathlock_*.py", "agfs/test_time*.py")
 SUITES = {
     "storage": Suite(
         min_passed=1230,
@@ -38,6 +39,7 @@ SUITES = {
             "transaction",
             "agfs/test_async_client.py",
             "agfs/test_fs_binding.py",
+            *(NEWER_STORAGE_TESTS if EXISTING else ()),
             "misc/test_config_validation.py",
             "misc/test_pyagfs_loader.py",
             "service/test_reindex_file_lock.py",
@@ -110,6 +112,7 @@ def baseline_file(name: str) -> Path:
     """The file that caches the suite's results on upstream's module."""
     inputs = [
         sys.version,
+        VERSION,
         SUITES[name].patterns,
         inspect.getsource(settings_for),
         *((HERE / file).read_text() for file in BASELINE_INPUTS),
