@@ -60,7 +60,7 @@ class RAGFSBindingClient(FileMethods, LockMethods):
             raise TypeError("argument 'config': object cannot be cast as 'dict'")
         self._arguments = Arguments(config_path, config, git_config_path)
         try:
-            plan = _plan.make_plan(RAGFSBindingClient, self._arguments)
+            plan = _plan.make_plan(RAGFSBindingClient, self._arguments, _host.is_active())
         except _plan.UnsupportedError as reason:
             self._fall_back(reason)
             return

@@ -51,7 +51,7 @@ _MOUNT_SETTINGS = {
     },
     "memfs": set(),
 }
-_NAMES_A_FILE = re.compile(r"ctx|path|uri|dir|file|mount|args")
+_NAMES_A_FILE = re.compile(r"(?<![a-z])(ctx|path|uri|dir|file|mount|args|kwargs)")
 _CONTENT = b"one\ntwo\nthree\n"
 _OLD_TOKEN = re.compile(r"[^:|]+:\d+:E")
 _NEW_TOKEN = re.compile(r"v2\|[^:|]+\|[^:|]+:E:\d+")

@@ -86,14 +86,14 @@ def _differences(client_class: type) -> Differences:
         raise UnsupportedError(f"its bundled module cannot be compared with ours ({error})") from error
 
 
-def make_plan(client_class: type, arguments: Arguments) -> Plan:
+def make_plan(client_class: type, arguments: Arguments, is_for_openviking: bool) -> Plan:
     """Errors: UnsupportedError."""
     locks = _lock_section(arguments)
     provider = str(locks.get("provider", "filesystem"))
     forced = os.environ.get("RAGFS_TEST_BORROW", "").split(",")
     release: Release = ()
     found, is_untested = Differences(), False
-    if _host.is_active():
+    if is_for_openviking:
         release, found, is_untested = _inspect_host(client_class, arguments)
     changed_locks = [*found.locks, *(_comparison.unknown_lock_settings(locks) if is_untested else ())]
     is_newer = release[:3] > _LAST_OWN

@@ -79,7 +79,7 @@ def for_doctor(client_class: type) -> dict[str, Any]:
         except Exception as error:  # the functions are internals of an unknown release
             note = f" (new settings of the storage are found only at the start: {type(error).__name__})"
     try:
-        plan = _plan.make_plan(client_class, arguments)
+        plan = _plan.make_plan(client_class, arguments, is_for_openviking=True)
         for mount in mounts:
             _plan.check_mount(plan, mount)
     except _plan.UnsupportedError as reason:

@@ -15,7 +15,8 @@ from harness.support import wait_for_file_events
 
 stand_in.install()
 import ragfs_python  # noqa: E402
-from ragfs_asyncio import AsyncClient, _inline  # noqa: E402
+from ragfs_asyncio import AsyncClient  # noqa: E402
+from ragfs_python import _inline  # noqa: E402
 
 ROOT, SCENARIO = sys.argv[1:]
 ENCRYPTED = SCENARIO == "encrypted"

@@ -101,7 +101,7 @@ def assert_falls_back(installation, reason):
 
 def assert_stops(installation, *texts, **env):
     output = serve(installation, **env)
-    error = output.splitlines()[-1].removeprefix("RuntimeError: ")
+    error = "".join(re.findall("^RuntimeError: (.*)", output, re.MULTILINE))
     assert "found zero" not in output and all(text in error for text in texts), output
     assert error in installation.doctor(CONFIG, **env)
     return error
@@ -201,9 +201,9 @@ def test_changed_reads_stop_if_only_we_have_the_key(tmp_path):
     shutil.rmtree(tmp_path / "data/viking/a")
     (tmp_path / "key").write_text("ab" * 32)
     (tmp_path / "key").chmod(0o600)
-    settings = config_file({"storage": {"agfs": {"encryption": {"key_file": str(tmp_path / "key")}}}})
-    error = serve(installation, RAGFS_CONFIG=settings).splitlines()[-1]
-    assert error.startswith(f"RuntimeError: {REMEDY}") and "lacks the keys" in error
+    settings = config_file({"storage": {"agfs": {"encryption": {"root_key_file": str(tmp_path / "key")}}}})
+    output = serve(installation, RAGFS_CONFIG=settings)
+    assert re.search(f"RuntimeError: {REMEDY}.*lacks the keys", output), output
 
 
 @pytest.mark.parametrize(
