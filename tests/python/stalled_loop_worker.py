@@ -22,7 +22,7 @@ from harness.workers import config_file
 
 stand_in.install()
 import ragfs_python  # noqa: E402
-from ragfs_asyncio import _inline  # noqa: E402
+from ragfs_python import _inline  # noqa: E402
 
 ROOT, STALLED, *PORTS = sys.argv[1:]
 CALLS = [("read", "d/f"), ("stat", "d/f"), ("ls", "d"), ("tree_directory", "d"), ("stat", "d/none")]
