@@ -100,15 +100,15 @@ def test_import_completes_after_a_restart(podman, tmp_path, number):
         "import",
         "/source",
     )
-    assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
+    assert wait_until(lambda: any(target.glob("*.ragfs-tmp-*")))
     podman("kill", f"--signal={number.name}", container)
     assert podman("wait", container) == str(128 + number)
     assert (target / "big").read_bytes() == b"old"
-    assert number == signal.SIGKILL or not any(target.rglob(".ragfs-tmp-*"))
+    assert number == signal.SIGKILL or not any(target.rglob("*.ragfs-tmp-*"))
 
     os.truncate(source / "big", 1 << 20)
     podman("start", "--attach", container)
-    for file in target.rglob(".ragfs-tmp-*"):  # of the killed process
+    for file in target.rglob("*.ragfs-tmp-*"):  # of the killed process
         file.unlink()
     assert read_tree(target) == read_tree(source)
 

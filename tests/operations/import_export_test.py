@@ -117,7 +117,7 @@ def test_resumes_after_being_killed_within_a_file(tmp_path):
         with subprocess.Popen(limited) as killed:
             assert os.waitid(os.P_PID, killed.pid, os.WEXITED | os.WNOWAIT).si_status == signal.SIGXFSZ  # a zombie
             partial, finished = sorted(output.iterdir())
-            assert (finished.name, partial.name[:11], partial.stat().st_size) == ("a", ".ragfs-tmp-", 5 * MIB)
+            assert (finished.name, partial.stat().st_size) == ("a", 5 * MIB) and ".ragfs-tmp-" in partial.name
             assert counts("--root", tree, *command) == (2, 1, 0, 0)
         run(["diff", "-rq", source, output])
 

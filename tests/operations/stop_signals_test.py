@@ -38,7 +38,7 @@ def test_no_temporary_file_stays(tmp_path):
     can_clone = subprocess.run(["cp", "--reflink=always", source / "big", tmp_path], check=False).returncode == 0
 
     def temporary_files():
-        return [name for name in os.listdir(target) if name.startswith(".ragfs-tmp-")]
+        return [name for name in os.listdir(target) if ".ragfs-tmp-" in name]
 
     for arguments, number in (
         (["--root", target, "write", "/big", "--from", source / "big"], signal.SIGINT),
@@ -60,12 +60,12 @@ def test_first_process_of_a_container_reports_the_signal(tmp_path):
     os.truncate(source / "big", 16 << 30)
     with subprocess.Popen([*NEW_PID_NAMESPACE, PROGRAM, "--root", target, "import", source]) as namespace:
         try:
-            assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
+            assert wait_until(lambda: any(target.glob("*.ragfs-tmp-*")))
             os.kill(only_child(namespace.pid), signal.SIGTERM)
             assert namespace.wait(120) == 128 + signal.SIGTERM
         finally:
             namespace.kill()
-    assert not any(target.glob(".ragfs-tmp-*"))
+    assert not any(target.glob("*.ragfs-tmp-*"))
 
 
 @pytest.mark.integration

@@ -67,7 +67,7 @@ def overwrite(request, root):
         )
         assert (root / "f").read_text() == "new"
         assert metadata(root / "f") == before
-        assert not list(root.glob(".ragfs-tmp-*"))
+        assert not list(root.glob("*.ragfs-tmp-*"))
         return (root / "f").stat().st_ino != inode
 
     return check

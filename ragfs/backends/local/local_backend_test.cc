@@ -253,8 +253,10 @@ TEST_F(LocalTemps, NamesHaveFixedFormat) {
   const std::string name = temp_names.next();
   EXPECT_TRUE(TempNames::is_temp(name)) << name;
   EXPECT_NE(name, temp_names.next());
-  EXPECT_NE(TempNames().next().substr(29), name.substr(29)) << "two objects share a counter";
+  EXPECT_NE(TempNames().next().substr(41), name.substr(41)) << "two objects share a counter";
   EXPECT_LE(name.size(), 255U);
+  EXPECT_TRUE(name.starts_with(".path.ovlock.ragfs-tmp-")) << "OpenViking's snapshots would store it";
+  EXPECT_TRUE(TempNames::in_path(P("/a/" + name.substr(12)))) << "the name that release 0.8 uses";
   EXPECT_TRUE(TempNames::in_path(P("/" + name)));
   EXPECT_TRUE(TempNames::in_path(P("/a/" + name + "/b")));
   for (const std::string& other :
@@ -286,12 +288,14 @@ TEST_F(LocalTemps, WriteRemovesStaleFiles) {
   const std::string of_this_process = TempNames().next();
   const std::string pid_digits = fmt::format("{:08x}", static_cast<unsigned>(child));
   std::string of_dead_process = of_this_process;
-  of_dead_process.replace(20, 8, pid_digits);
+  of_dead_process.replace(32, 8, pid_digits);
   std::string of_another_machine = of_this_process;
-  of_another_machine.replace(11, 8, "00000000");
+  of_another_machine.replace(23, 8, "00000000");
   std::string old_of_another_machine = of_another_machine;
   old_of_another_machine.back() = old_of_another_machine.back() == '0' ? '1' : '0';
-  for (const std::string& name : {of_this_process, of_dead_process, of_another_machine, old_of_another_machine}) {
+  const std::string of_release_0_8 = of_dead_process.substr(12);
+  for (const std::string& name :
+       {of_this_process, of_dead_process, of_release_0_8, of_another_machine, old_of_another_machine}) {
     ASSERT_TRUE(TempNames::is_temp(name)) << name;
     host_write(root / name, "left");
   }
@@ -305,7 +309,7 @@ TEST_F(LocalTemps, WriteRemovesStaleFiles) {
 TEST_F(LocalTemps, ListingStaleFilesKeepsDirectoryTimes) {
   host::create_directory(root / "d");
   std::string stale = TempNames().next();
-  stale.replace(11, 8, "00000000");
+  stale.replace(23, 8, "00000000");
   host_write(root / "d" / stale, "left");
   host::last_write_time(root / "d" / stale, host::file_time_type::clock::now() - std::chrono::hours(2));
   const auto time = host::last_write_time(root / "d");
@@ -317,7 +321,7 @@ TEST_F(LocalTemps, ListingStaleFilesKeepsDirectoryTimes) {
 
 TEST_F(LocalTemps, StaleFilesDoNotBlockRemoveOrRename) {
   std::string stale = TempNames().next();
-  stale.replace(11, 8, "00000000");
+  stale.replace(23, 8, "00000000");
   for (const char* dir : {"d", "e", "g"}) host::create_directory(root / dir);
   for (const char* dir : {"d", "e"}) {
     host_write(root / dir / stale, "left");

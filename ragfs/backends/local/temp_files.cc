@@ -19,11 +19,14 @@
 #include "ragfs/base/process.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
 
 constexpr std::string_view kPrefix = ".ragfs-tmp-";
+// OpenViking's snapshots leave out all names that start with this one, but its locks read only this exact name.
+constexpr std::string_view kOuterPrefix = kDirectoryLock;
 constexpr size_t kMachineDigits = 8;
 constexpr size_t kPidDigits = 8;
 constexpr size_t kSerialDigits = 16;
@@ -33,6 +36,11 @@ constexpr size_t kNameBytes = kSerialOffset + kSerialDigits;
 constexpr int kMaxNameAttempts = 4;  // a name is taken only if two random instance IDs collide
 
 bool is_hex(std::string_view text) { return text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
+
+std::string_view without_outer_prefix(std::string_view name) {
+  if (name.starts_with(kOuterPrefix)) name.remove_prefix(kOuterPrefix.size());
+  return name;
+}
 
 std::string machine_token() { return fmt::format("{:08x}", static_cast<uint32_t>(hash64(pid_scope()))); }
 
@@ -45,31 +53,30 @@ bool is_unsupported(int result) {
 TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
 
 std::string TempNames::next() {
-  return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(pid_), instance_id_,
+  return fmt::format("{}{}{}-{:08x}-{:08x}{:08x}", kOuterPrefix, kPrefix, machine_, static_cast<uint32_t>(pid_), instance_id_,
                      counter_.fetch_add(1, std::memory_order_relaxed));
 }
 
 std::string TempNames::fixed(uint64_t id) { return fmt::format("{}00000000-00000000-{:016x}", kPrefix, id); }
 
 bool TempNames::is_temp(std::string_view name) noexcept {
+  name = without_outer_prefix(name);
   return name.size() == kNameBytes && name.starts_with(kPrefix) && name[kPidOffset - 1] == '-' &&
          name[kSerialOffset - 1] == '-' && is_hex(name.substr(kPrefix.size(), kMachineDigits)) &&
          is_hex(name.substr(kPidOffset, kPidDigits)) && is_hex(name.substr(kSerialOffset));
 }
 
 bool TempNames::in_path(PathView path) noexcept {
-  std::string_view rest = path.text();
-  while (true) {
-    const size_t position = rest.find(kPrefix);
-    if (position == std::string_view::npos) return false;
-    const bool begins_name = position > 0 && rest[position - 1] == '/';
-    rest.remove_prefix(position);
-    if (begins_name && is_temp(rest.substr(0, rest.find('/')))) return true;
-    rest.remove_prefix(kPrefix.size());
+  const std::string_view text = path.text();
+  for (size_t found = text.find(kPrefix); found != std::string_view::npos; found = text.find(kPrefix, found + 1)) {
+    const size_t start = text.rfind('/', found) + 1;
+    if (is_temp(text.substr(start, text.find('/', found) - start))) return true;
   }
+  return false;
 }
 
 bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns, int64_t stale_age_ns) const {
+  name = without_outer_prefix(name);
   if (name.substr(kPrefix.size(), kMachineDigits) == machine_) {
     const std::string digits(name.substr(kPidOffset, kPidDigits));
     const auto pid = static_cast<pid_t>(std::strtoul(digits.c_str(), nullptr, 16));

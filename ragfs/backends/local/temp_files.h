@@ -2,8 +2,9 @@
 //
 // A temporary file is created in the target's directory, so the rename stays within one file system. Its name has a
 // fixed length and identifies its creator:
-//   .ragfs-tmp-{8 hex: boot and PID namespace}-{8 hex: PID}-{16 hex: TempNames instance and counter}
-// Names of exactly this form are hidden from listings, and users cannot read or write them.
+//   .path.ovlock.ragfs-tmp-{8 hex: boot and PID namespace}-{8 hex: PID}-{16 hex: TempNames instance and counter}
+// The names of fixed(), and all names up to release 0.8, lack ".path.ovlock". Names of exactly these two forms are
+// hidden from listings, and users cannot read or write them.
 //
 // Thread-safety: TempNames and TempCleaner may be used from any thread. A TempFile belongs to one thread.
 #pragma once

@@ -109,7 +109,7 @@ TEST_F(DirectoryWatcherTest, ReportsChangesOfFilesButNotItsOwnHelperFiles) {
   for (const char* name : {"/a/edited", "/a/removed", "/a/mode", "/a/old"}) touch(name);
   RecordingWatcher watcher(root, options);
   ASSERT_EQ(watcher.first_state(), "");
-  const std::string temp = "/a/.ragfs-tmp-0123abcd-00000001-0123456789abcdef";
+  const std::string temp = "/a/.path.ovlock.ragfs-tmp-0123abcd-00000001-0123456789abcdef";
   touch(temp);
   move(temp, "/a/written");
   touch("/a/.path.ovlock");

@@ -27,6 +27,7 @@ constexpr size_t kBufferBytes = 32 * 1024;
 // path can refer to such a name. In the pattern, "x" stands for a hexadecimal digit.
 bool is_temp_file_name(std::string_view name) {
   constexpr std::string_view kPattern = ".ragfs-tmp-xxxxxxxx-xxxxxxxx-xxxxxxxxxxxxxxxx";
+  if (name.starts_with(kDirectoryLock)) name.remove_prefix(kDirectoryLock.size());
   return std::ranges::equal(name, kPattern, [](char actual, char expected) {
     return expected == 'x' ? std::string_view("0123456789abcdef").contains(actual) : actual == expected;
   });
