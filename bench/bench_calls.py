@@ -46,11 +46,9 @@ KEYS = {
     "cold_glob": (f"disk.cold_glob.{LARGE_TREE}", ">= 1"),
     "grep_large_file": ("disk.grep_file.10MB", ">= 1"),
     "grep_again": (f"disk.grep_again.{LARGE_TREE}", ">= 4"),
-    "privacy_worst": ("disk.privacy.100KB*.[!i]*", ">= 1"),  # without is_sensitive_key, which reads no text
     "queue_size": ("disk.queue.size", ">= 1"),
     "hit_vs_uncached": ("disk.read.1KB", ""),
 }
-GIT_READS = ("s3.git.log", "s3.git.show", "s3.git.diff")
 
 
 def summarize(samples: dict[str, Samples]) -> dict[str, Any]:
@@ -165,7 +163,6 @@ def headline(rows: Rows) -> dict[str, Any]:
         key: min((row["ratio"] for name, row in rows.items() if fnmatch(name, pattern)), default=None)
         for key, (pattern, _) in KEYS.items()
     }
-    keys["git_read_rounds"] = max((rows[name]["rounds"] for name in GIT_READS if name in rows), default=None)
     keys["rows_behind"] = sum(row["ratio"] < 1 for row in rows.values())
     return keys
 
@@ -180,7 +177,7 @@ def print_rows(rows: Rows) -> None:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run calls", description=__doc__)
     parser.add_argument("--quick", action="store_true", help=f"fewer rounds, and {QUICK_S3_TREE} files on S3")
-    parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*', 's3.git' or 'disk.privacy*'")
+    parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*' or 's3.git'")
     parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 3 on a disk and 1 on S3")
     parser.add_argument("--list", action="store_true", help="print the scenarios that --only selects from")
     return parser.parse_args()
@@ -213,7 +210,7 @@ def main() -> None:
     syscalls = {} if options.only else compare_syscalls()
     keys = headline(rows)
     targets = {key: target for key, (_, target) in KEYS.items()}
-    print_targets(keys, targets | {"git_read_rounds": "<= 1", "rows_behind": f"of {len(rows)}"})
+    print_targets(keys, targets | {"rows_behind": f"of {len(rows)}"})
     print(json.dumps({"bench": "calls", **keys, **syscalls, "s3_latency_ms": LATENCY_MS, "rows": rows}))
 
 

@@ -302,25 +302,6 @@ def git(site: Site) -> None:
     site.time("restore", client.git_restore, account=account, source_commit=first, **AUTHOR)
 
 
-def diff_text(site: Site, size: str) -> None:
-    before = text(SIZES[size]).decode()
-    after = before.replace("7 some", "7 other")
-    site.time_again("", site.client.git_diff_text, before=before, after=after, fromfile="a", tofile="b")
-
-
-def privacy(site: Site, size: str, words: str) -> None:
-    secrets = [f"sk-{number:04}abcdefghijklmnopqrstuvwx" for number in range(20)]
-    matcher = site.module.PrivacyMatcher({secret: [f"{{{{ov_privacy:{n}}}}}"] for n, secret in enumerate(secrets)})
-    extractor = site.module.PrivacyExtractor()
-    half = text(SIZES[size] // 2, words).decode()
-    content = f'{half}\napi_key = "{secrets[3]}"\n{half}'
-    assert len(site.time_again("sanitize", matcher.sanitize, content)[1]) == 1
-    site.time_again("sanitize_limited", matcher.sanitize_limited, content, 100)
-    site.time_again("find_limited", matcher.find_limited, content, 100, 1 << 24)
-    assert site.time_again("extract", extractor.extract, content)
-    site.time_again("is_sensitive_key", extractor.is_sensitive_key, "api_key")
-
-
 def status(site: Site) -> None:
     for method in "health", "mounts", "get_capabilities", "list_plugins", "get_plugins_info", "get_stats", "metrics":
         site.time_again(method, getattr(site.client, method))
@@ -363,7 +344,3 @@ def on_a_disk(large_tree: int) -> Iterator[Scenario]:
     yield Scenario("read_in_threads", read_in_threads)
     yield Scenario("queue", queue, writes=True)
     yield Scenario("status", status)
-    for size in ("1KB", "100KB"):
-        yield Scenario(f"diff_text.{size}", diff_text, (size,))
-        yield Scenario(f"privacy.{size}", privacy, (size, "some words of a page about agents and their memory"))
-        yield Scenario(f"privacy.{size}_chinese", privacy, (size, "关于智能体及其记忆的一些文字 and some words"))

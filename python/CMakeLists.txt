@@ -15,16 +15,13 @@ if(NOT Python_FOUND OR NOT pybind11_FOUND)
 endif()
 
 set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)  # pybind11 would turn it on
-pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_borrowing.cc bind_files.cc bind_git.cc
-                    bind_listings.cc bind_locks.cc bind_mounts.cc bind_privacy.cc bind_tree.cc convert.cc module.cc)
+pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_borrowing.cc bind_files.cc bind_listings.cc
+                    bind_locks.cc bind_mounts.cc bind_snapshots.cc bind_tree.cc convert.cc module.cc)
 set_target_properties(ragfs_python PROPERTIES OUTPUT_NAME _native
                       LIBRARY_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/ragfs_python)
-# The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
-ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)
-target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openviking_privacy)
+target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client)
 # The module exports no symbol of our libraries, so their calls are direct, and the import has fewer to resolve.
 target_link_options(ragfs_python PRIVATE -Wl,--exclude-libs,ALL)
-ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
 # The packages are copied next to the extension, so that they can be imported from the build directory.
 foreach(package ragfs_python ragfs_asyncio ragfs_fsspec)

@@ -52,13 +52,12 @@ py::object converted_or_exception(const ClientResult<T>& result, const Convert& 
 
 using ClientClass = py::class_<BoundClient, std::shared_ptr<BoundClient>>;
 
-void bind_files(ClientClass& type);      // read, write, grep, ...
-void bind_listings(ClientClass& type);   // ls, tree_directory
-void bind_batches(ClientClass& type);    // read_many, stat_many, list_with_abstracts, write_context
-void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, ...
-void bind_locks(ClientClass& type);      // pathlock_*
-void bind_git(ClientClass& type);        // git_*; called by bind_mounts() if git support is built
-void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
+void bind_files(ClientClass& type);     // read, write, grep, ...
+void bind_listings(ClientClass& type);  // ls, tree_directory
+void bind_batches(ClientClass& type);   // read_many, stat_many, list_with_abstracts, write_context
+void bind_mounts(ClientClass& type);    // mount, health, get_stats, metrics, ...
+void bind_locks(ClientClass& type);     // pathlock_*
+void bind_snapshots(py::module_& module, ClientClass& type);
 // Creates the value of `client->async_locks`.
 std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client);
 // Stops the AsyncLocks thread of every client, and waits for its backups, because Python may never destroy it. Must run

@@ -18,6 +18,7 @@ py::dict effective_settings(const BoundClient& self) {
   out["has_cache"] = options.cache_enabled;
   out["has_keys"] = options.keys != nullptr;
   out["durability"] = options.config.python.durability;
+  out["git"] = options.git_section;
   out["lock_provider"] = options.pathlock.provider;
   out["lock_expire_secs"] = options.pathlock.lock_expire_secs;
   out["lock_timeout_secs"] = options.pathlock.lock_timeout_secs;

@@ -278,8 +278,6 @@ py::object health(BoundClient& self) {
     out["status"] = report.can_serve() ? "degraded" : "unhealthy";
     out["problems"] = text_object(fmt::format("{}", fmt::join(report.problems(), "\n")));
   }
-  out["git_enabled"] = self.client->options().git.enabled ? "true" : "false";
-  if (self.client->options().git.backend) out["git_backend"] = *self.client->options().git.backend;
   return out;
 }
 
@@ -363,15 +361,6 @@ void bind_mounts(ClientClass& type) {
       },
       arg("path") = "/");
   type.def("close", [](BoundClient& self) { without_gil([&] { self.client->close(); }); });
-  if constexpr (feature::kGit.built) {
-    bind_git(type);
-  } else {
-    for (const char* name : {"git_commit", "git_restore", "git_show", "git_log", "git_diff_paths", "git_diff_text"}) {
-      type.def(name, [](BoundClient&, const py::kwargs&) {
-        throw_error({"AGFSNotSupportedError", feature::kGit.missing_message()});
-      });
-    }
-  }
   bind_unsupported(type);
 }
 

@@ -80,8 +80,7 @@ void throw_type_error(const std::string& text) {
 
 py::object exception_class(const std::string& type) {
   const char* module = "builtins";
-  if (type.starts_with("AGFS") || type == "GitConcurrentCommitError") module = "openviking.pyagfs";
-  if (type == "GitRestoreWritebackPartialError") module = "openviking.pyagfs.exceptions";
+  if (type.starts_with("AGFS")) module = "openviking.pyagfs";
   if (type == "LockAcquisitionError" || type == "HandoffRecoveryRequired") module = "openviking.storage.errors";
   try {
     // Look in sys.modules first, because even the import of a loaded module takes longer than a cache hit.

@@ -92,7 +92,7 @@ PYBIND11_MODULE(_native, module) {
   rp::bind_mounts(type);
   rp::bind_locks(type);
   rp::bind_borrowing(module, type);
-  rp::bind_privacy(module);
+  rp::bind_snapshots(module, type);
   rp::bind_tree(module);
   module.def("reopen_tracing_file",
              [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });

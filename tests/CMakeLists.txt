@@ -72,7 +72,7 @@ ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/engine_host test
            DEPS ragfs_scripted_provider ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(config FOLDERS ragfs/config ragfs/json ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
 ragfs_test(server FOLDERS ragfs/server DEPS ragfs_server)
-ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_openviking_client ragfs_test_servers)
+ragfs_test(python FOLDERS openviking/client DEPS ragfs_openviking_client ragfs_test_servers)
 
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)

@@ -8,7 +8,6 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
-#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 
@@ -58,20 +57,6 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
     }
   }
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
-  if (const std::optional<S3Section>& s3 = client->options_.git.s3) {
-    MountConfig mount;
-    mount.type = "s3fs";
-    mount.s3 = *s3;
-    mount.cache = false;  // skips the HEAD after a PUT, because snapshots need no modification times
-    auto backend = open_backend(mount, client->options_.config.cache);
-    if (backend) {
-      client->git_s3fs_ = *backend;
-      (void)(*backend)->health(Deadline::in_ms(1'000));  // only a store that has responded is waited for
-    } else {  // as in upstream, the server starts, and only the calls for snapshots fail
-      warn("snapshots will fail: git.s3: " + backend.error().message);
-      client->git_s3fs_ = fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
-    }
-  }
   RAGFS_ASSIGN_OR_RETURN(auto metrics, serve_metrics(*client->instance_));
   client->metrics_ = std::move(metrics);
   if (auto control = ControlSocket::open(client->admin_, "Python module")) {

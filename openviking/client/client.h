@@ -13,7 +13,6 @@
 #include "openviking/client/client_reader.h"
 #include "openviking/client/client_writer.h"
 #include "openviking/client/options.h"
-#include "openviking/snapshots/git_object_cache.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/admin/control_socket.h"
 #include "ragfs/runtime/instance.h"
@@ -38,11 +37,6 @@ class Client {
   ClientWriter& writer() { return writer_; }
   const Instance& instance() const { return *instance_; }
   const Options& options() const { return options_; }
-  // The S3 backend that stores OpenViking's Git snapshots (git_options.h). It is not mounted.
-  // Requires options().git.s3. Holds an error if those settings are unusable.
-  const ClientResult<std::shared_ptr<Backend>>& git_s3fs() const { return git_s3fs_; }
-  // The objects that were read from that backend.
-  GitObjectCache& git_objects() { return git_objects_; }
 
   // Closes the control socket and the cache, and stops renewing locks in the background. File operations continue to
   // work. Idempotent.
@@ -60,8 +54,6 @@ class Client {
   ClientReader reader_;
   ClientWriter writer_;
   std::shared_ptr<MetricsEndpoint> metrics_;  // may be nullptr
-  ClientResult<std::shared_ptr<Backend>> git_s3fs_;
-  GitObjectCache git_objects_;
   std::atomic<bool> closed_{false};
 };
 

@@ -153,9 +153,8 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   }
   RAGFS_ASSIGN_OR_RETURN(const std::string place, resolve_null_prefix(config));
   if (!place.empty()) warn(fmt::format("{}: {}", config.path, place));
-  if (options_.git.s3) {
-    const auto snapshots = snapshot_directory(config, options_.git.s3->bucket, options_.git.s3->prefix);
-    if (snapshots) config.bypass_prefixes.push_back(*snapshots);
+  if (const auto snapshots = snapshot_directory(config, options_.snapshot_bucket, options_.snapshot_prefix)) {
+    config.bypass_prefixes.push_back(*snapshots);
   }
   RAGFS_ASSIGN_OR_RETURN(auto backend, config.queue.in_redis
                                            ? open_provider_queues(instance_, options_, parameters, config)

@@ -60,14 +60,15 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   const Json git_defaults = {
       {"default_branch", "main"}, {"author_name", "viking-bot"}, {"author_email", "bot@viking.local"}};
   const bool in_s3 = git.value("backend", Json()) == "s3";
-  warn_unless_used(git, "git.", {"enabled", "backend", in_s3 ? "s3" : "local"}, git_defaults, warnings);
+  warn_unless_used(git, "git.", {"enabled", "backend", "tuning", "snapshot", in_s3 ? "s3" : "local"}, git_defaults,
+                   warnings);
   if (!in_s3) {
     warn_unless_used(git.value("local", Json()), "git.local.", {"base_dir"}, none, warnings);
     return warnings;
   }
   const Json s3 = git.value("s3", none);
   OptionNames s3_used = {"bucket", "region", "endpoint", "prefix", "use_path_style", "cas_mode"};
-  // An incomplete pair of credentials is ignored (git_options.cc).
+  // An incomplete pair of credentials is ignored.
   if (!is_unset(s3.value("access_key", Json())) && !is_unset(s3.value("secret_key", Json()))) {
     s3_used.insert(s3_used.end(), {"access_key", "secret_key"});
   }

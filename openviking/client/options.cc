@@ -1,5 +1,5 @@
 // The constructor's sections are written into the ov.conf document, which translate_ov_conf() then reads as it does for
-// the ragfs command. Only the sections that ov.conf cannot express are parsed here: the root key, `log` and `git`.
+// the ragfs command. Only the sections that ov.conf cannot express are parsed here: the root key and `log`.
 #include "openviking/client/options.h"
 
 #include <fmt/format.h>
@@ -240,10 +240,15 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   return load_keys(config.encryption, options);
 }
 
-ClientResult<void> parse_git(const Json& section, Options& options) {
-  RAGFS_ASSIGN_OR_RETURN(auto git, parse_git_options(section));
-  options.git = std::move(git);
-  return {};
+void keep_git(const Json& section, Options& options) {
+  options.git_section = section.dump();
+  const auto text = [&](const char* pointer, const char* fallback) {
+    const Json::json_pointer key(pointer);
+    return section.contains(key) && section[key].is_string() ? section[key].get<std::string>() : fallback;
+  };
+  if (text("/backend", "") != "s3" || section.value("enabled", Json()) != true) return;
+  options.snapshot_bucket = text("/s3/bucket", "");
+  options.snapshot_prefix = text("/s3/prefix", ".ovgit");
 }
 
 ClientResult<void> parse_log(const Json& section, Options& options) {
@@ -335,7 +340,7 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   if (sections.contains("encryption")) parsed = parse_encryption(sections["encryption"], options);
   if (parsed) parsed = apply_ov_conf(config_path, sections, options);
   if (parsed && sections.contains("log")) parsed = parse_log(sections["log"], options);
-  if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
+  if (sections.contains("git")) keep_git(sections["git"], options);
   if (parsed) parsed = parse_ragfs_config(has_config, options);
   if (parsed) parsed = decide_caching(options);
   RAGFS_RETURN_IF_ERROR(parsed);

@@ -15,7 +15,6 @@
 #include <vector>
 
 #include "openviking/client/client_error.h"
-#include "openviking/client/git_options.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 
@@ -44,7 +43,11 @@ struct Options {
   // OpenViking's bundled module manages the locks of `pathlock`. The client's own are then private to this process.
   bool borrows_locks = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
-  GitOptions git;
+  // The section `git` as JSON, or "". The package's _snapshot_settings.py checks it.
+  std::string git_section;
+  // The place of the snapshots, if they are in S3.
+  std::string snapshot_bucket;
+  std::string snapshot_prefix;
   std::vector<std::string> warnings;  // about options that have no effect
 
   bool has_redis() const { return runtime && runtime->provider == "redis"; }

@@ -55,11 +55,11 @@ def bundled_file() -> Path | None:
     return next((file for folder in folders for file in sorted(Path(folder).glob("lib/ragfs_python*.so"))), None)
 
 
-def error(class_name: str, message: str) -> Exception:
+def error(class_name: str, message: str, *details: object) -> Exception:
     """An exception of OpenViking's class of that name, or a RuntimeError if OpenViking lacks the class."""
     module = "openviking.storage.errors" if class_name == "LockAcquisitionError" else "openviking.pyagfs"
     try:
-        exception: Exception = getattr(importlib.import_module(module), class_name)(message)
+        exception: Exception = getattr(importlib.import_module(module), class_name)(message, *details)
     except (ImportError, AttributeError):
         return RuntimeError(message)
     return exception

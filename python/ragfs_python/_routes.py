@@ -41,7 +41,7 @@ class Routes:
         # Only these two providers keep a lock beside its file, or create its directory.
         locks_need_storage = plan.borrows_locks and plan.lock_provider in ("filesystem", "memory")
         self.services = Services(arguments, has_locks=plan.borrows_locks and not locks_need_storage)
-        self.snapshots = Snapshots(arguments, self.mounts)
+        self.snapshots = Snapshots(arguments, self.mounts, self.native._settings())
         self.queues: BorrowedQueues | None = None
         self.locks: BorrowedLocks | None = None
         self.passed_through: dict[str, Callable[..., Any]] = {}  # methods that may have arguments that we do not know

@@ -392,7 +392,6 @@ def test_trust_settings_apply_to_every_interface(minio, tmp_path, monkeypatch):
     (tmp_path / "config").write_text(f"[default]\nca_bundle = {pem}\n")
     with contextlib.ExitStack() as stack:
         url = stack.enter_context(endpoint(lambda request: send(minio, request), pem))
-        git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": url}}
         for trusted, environment, s3 in (
             (False, {}, {}),
             (True, {"SSL_CERT_FILE": pem}, {}),
@@ -408,9 +407,6 @@ def test_trust_settings_apply_to_every_interface(minio, tmp_path, monkeypatch):
                 assert listed.returncode == 0 if trusted else "certificate" in listed.stderr, listed.stderr
                 mounted = module_calls(url, "p", [], MEMORY_LOCKS, **s3)[0]
                 assert not errors(mounted) if trusted else "certificate" in mounted[0]["message"], mounted
-                if not s3:
-                    logged = scenario("call", git, tmp_path, "git_log", MAIN)
-                    assert ("ref not found" if trusted else "certificate") in logged
         monkeypatch.delenv("AWS_ACCESS_KEY_ID")
         issuer = Issuer(tmp_path, keys_named)
         web = issuer.environments(stack.enter_context(endpoint(issuer, pem)))["web"]

@@ -13,6 +13,7 @@ from harness.s3_deployed import send
 from harness.s3_deviations import drops_final_slash
 from harness.s3_proxy import DENIED, S3Proxy
 from harness.s3_servers import KEY, SECRET
+from harness.support import run
 from sample_site import MariadbServer, Minio, Moto, PostgresqlServer, Redis, Site, files_below, plant
 
 ODD_NAME = "acme/潮汐 ?#%+@!41!.md"
@@ -259,6 +260,30 @@ class Snapshots(Kind):
             client("close")
 
 
+class PackedSnapshots(Snapshots):
+    """A repository that `git gc` has packed. Releases up to 0.8 read it as it is."""
+
+    def write(self, site: Site) -> None:
+        super().write(site)
+        repository = site.folder / "snapshots/acme"
+        (repository / "HEAD").write_text("ref: refs/heads/main\n")
+        run(["git", f"--git-dir={repository}", "gc", "--quiet"])
+
+    def check(self, site: Site) -> None:
+        calls = {"log": {"branch": "main"}, "commit": {**self.author, "message": "would start a new history"}}
+        before, commands = files_below(site.folder / "snapshots"), set()
+        with self.client(site) as client:
+            for method, arguments in calls.items():
+                try:
+                    commands.add(f"exit 1  # {client(git, method, arguments)}")
+                except RuntimeError as error:
+                    commands.add(str(error).partition("Unpack them with: ")[2])
+        assert files_below(site.folder / "snapshots") == before
+        (command,) = commands
+        run(["sh", "-c", command])
+        super().check(site)
+
+
 class S3Snapshots(Snapshots):
     server = Minio
 
@@ -475,6 +500,7 @@ KINDS = {
     "sqlite_queue": SqliteQueue(),
     "redis_queue": RedisQueue(),
     "snapshots": Snapshots(),
+    "packed_snapshots": PackedSnapshots(),
     "s3_snapshots": S3Snapshots(),
     "backup": Backup(),
     "backup_with_trash": BackupWithTrash(),

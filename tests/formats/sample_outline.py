@@ -19,6 +19,10 @@ XXHASH.XXH3_64bits.argtypes, XXHASH.XXH3_64bits.restype = (ctypes.c_char_p, ctyp
 
 # The state of running processes, and the record that a sample of a queue keeps for its check.
 TRANSIENT = re.compile(r"\.ragfs-s3-takeover$|\.ovlock|\.db[.-](lock|shm|wal)$|^messages\.json$")
+# The files of a repository of snapshots that can be deleted, or that depend on the version of Git.
+DISPENSABLE = re.compile(
+    r"^snapshots/acme/(index/|ragfs-synced|\.ref-locks/|(objects/)?info/|objects/pack/.*(?<!pack)$)"
+)
 VARYING = {
     r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}": "UUID",
     r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z": "RFC3339",
@@ -98,7 +102,7 @@ def describe(name: str, content: bytes) -> list[str]:
         return mirror_record(content)
     if name.endswith(("ragfs-mirror.id", ".ragfs-mirror/incomplete")):  # their contents are never parsed
         return ["text"]
-    if name.startswith("snapshots/acme/refs/"):
+    if name.startswith(("snapshots/acme/refs/", "snapshots/acme/packed-refs")):
         return [re.sub("[0-9a-f]{40}", "ID", content.decode())]
     return [repr(content)]
 
@@ -109,7 +113,7 @@ def outline(folder: Path) -> set[str]:
     if "bucket.json" in files:
         files |= {key: text.encode("latin-1") for key, text in json.loads(files.pop("bucket.json")).items()}
     for name, content in files.items():
-        if content is None or TRANSIENT.search(name):
+        if content is None or TRANSIENT.search(name) or DISPENSABLE.search(name):
             continue
         if name.endswith(".db"):
             parts = sqlite_database(folder / name)
@@ -121,7 +125,10 @@ def outline(folder: Path) -> set[str]:
             stored = zlib.decompress(content)
             if stored.startswith(b"commit "):  # its ID depends on the time
                 name, stored = "commit", re.sub(rb"(?<=parent )\w{40}", b"ID", stored)
+                stored = re.sub(rb"^commit \d+|ov-branch main\n", b"", stored)  # later versions of OpenViking add it
             parts = [masked(repr(stored))]
+        elif name.endswith(".pack"):
+            name, parts = "pack", [repr(content[:12])]  # the version and the number of objects
         else:
             parts = describe(name, content)
         lines |= {f"{masked(name)}: {part}" for part in parts}

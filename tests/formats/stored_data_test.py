@@ -19,7 +19,8 @@ def kind_of(archive: Path) -> str:
 
 def case(archive: Path):
     needs_installed_server = KINDS[kind_of(archive)].server not in (None, Redis)
-    marks = [pytest.mark.integration] if needs_installed_server else []
+    needs_openviking = kind_of(archive).endswith("snapshots")
+    marks = [pytest.mark.integration] if needs_installed_server or needs_openviking else []
     return pytest.param(archive, id=f"{kind_of(archive)}-{archive.parent.name}", marks=marks)
 
 

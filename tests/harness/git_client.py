@@ -1,20 +1,19 @@
 """Creates clients with snapshots, for the git_* tests. The module in PYTHONPATH is ours or upstream's."""
 
-import sys
-
 from harness import stand_in
 
 stand_in.install()
-sys.modules["openviking.pyagfs.exceptions"] = stand_in.pyagfs()
+stand_in.lend()
 from ragfs_python import RAGFSBindingClient  # noqa: E402
 
 MAIN = {"account": "acme", "branch": "main"}
 AUTHOR = {**MAIN, "author_name": "N", "author_email": "n@e"}
 
 
-def open_client(git: dict, files: str | dict):
+def open_client(git: dict, files: str | dict, **sections):
     """`git` selects the storage of the snapshots. `files` is a directory, or the parameters of an s3fs mount."""
-    client = RAGFSBindingClient(config={"service_name": "s", "git": {"enabled": True, **git}})
+    git = {"enabled": True, "snapshot": {"log": {"provider": "none"}}, **git}
+    client = RAGFSBindingClient(config={"service_name": "s", "git": git, **sections})
     if isinstance(files, dict):
         client.mount("s3fs", "/local", files)
     else:

@@ -3,7 +3,6 @@
 Prints the function's result as JSON.
 """
 
-import hashlib
 import json
 import os
 import sys
@@ -85,41 +84,10 @@ def race(git, files, name):
         return list(pool.map(commit, [f"{name}/{i}" for i in range(4)]))
 
 
-def long_history(store, files):
-    """Returns the results of calls on a history at the limit of a filtered log, and beyond it."""
-    client = open_client({"local": {"base_dir": store}}, files)
-    tree = hashlib.sha1(b"tree 0\0").hexdigest()
-
-    def write(kind: str, text: str) -> str:
-        data = f"{kind} {len(text)}\0{text}".encode()
-        oid = hashlib.sha1(data).hexdigest()
-        file = Path(store, "acme/objects", oid[:2], oid[2:])
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(zlib.compress(data))
-        return oid
-
-    write("tree", "")
-    oids = []
-    for i in range(1001):
-        parent = f"parent {oids[-1]}\n" if oids else ""
-        oids.append(write("commit", f"tree {tree}\n{parent}author a <b> 1 +0130\ncommitter a <b> 1 -0200\n\n{i}"))
-    Path(store, "acme/refs/heads").mkdir(parents=True, exist_ok=True)
-    Path(store, "acme/refs/heads/main").write_text(oids[-1] + "\n")
-    prefixes = [oid[:4] for oid in oids]
-    ambiguous = next(prefix for prefix in prefixes if prefixes.count(prefix) > 1)
-    too_long = failure(client.git_log, **MAIN, paths=["f"])
-    return {
-        "at_limit": client.git_log(account="acme", branch=oids[-2], paths=["f"]),
-        "beyond_limit": f"{name_of(too_long)}: {too_long}",
-        "unfiltered": len(client.git_log(**MAIN, limit=2000)),
-        "ambiguous": name_of(failure(client.git_show, account="acme", target_ref=ambiguous)),
-        "author": client.git_show(account="acme", target_ref="main")["author"],
-    }
-
-
 def two_versions(work: Path):
     """Returns a client that file modes apply to, and the IDs of two commits. Only the second has d/new."""
     os.environ["XDG_STATE_HOME"] = str(work / "state")
+    RAGFSBindingClient().git_diff_text(before="", after="", fromfile="", tofile="")  # loads the lender while it can
     if os.getuid() == 0:
         work.parent.chmod(0o755)
         os.chown(work, NOBODY, NOBODY)
@@ -147,7 +115,7 @@ def unreadable_files(work):
     error = failure(client.git_restore, **AUTHOR, source_commit=first)
     (account / "d").chmod(0o700)
     assert name_of(error) == "GitRestoreWritebackPartialError", error
-    report = error.args[1]
+    report = vars(error)
     assert [path for path, _ in report["failed_writes"] + report["failed_deletes"]] == ["d/old", "d/new"], report
     assert report["written_paths"] == report["deleted_paths"] == []
 
@@ -173,7 +141,6 @@ def unreadable_objects(work):
     damages = [
         ("RuntimeError", lambda file: file.chmod(0)),
         ("RuntimeError", lambda file: file.parent.chmod(0)),
-        ("RuntimeError", lambda file: os.truncate(file, 12)),
         ("AGFSNotFoundError", Path.unlink),
     ]
     for oid in (second, root, subtree, blob):
@@ -195,20 +162,29 @@ def unusual_names(work):
     account = Path(work, "root/acme")
     (account / "d").mkdir(parents=True)
     client = open_client({"local": {"base_dir": f"{work}/store"}}, str(account.parent))
-    files = {"name": b"1", "name ": b"22", "only ": b"333", os.fsdecode(b"\xff"): b"4444", "d/f": b"5"}
+    files = {"name": b"1", "blank /f": b"22", "d/back\\slash": b"333", "d/f": b"5"}
+    (account / "blank ").mkdir()
     for name, data in files.items():
         (account / name).write_bytes(data)
-    (account / "link").symlink_to("d")
+    for name in ("name ", os.fsdecode(b"n\xff")):
+        (account / name).write_bytes(b"cannot be named in a call")
+        error = failure(client.git_commit, **AUTHOR, message="m")
+        assert "Rename the file" in str(error), error
+        (account / name).rename(account / "blank " / f"ignored{name}")
+    (account / ".ovgitignore").write_text("ignored*")
     first = client.git_commit(**AUTHOR, message="1")
-    assert first["changed"] == len(files), first
+    assert (first["changed"], first["ignored"]) == (len(files) + 1, 2), first
+    for file in account.glob("*/ignored*"):
+        file.unlink()
     for name in files:
         (account / name).write_bytes(b"changed")
     client.git_commit(**AUTHOR, message="2")
     assert client.git_restore(**AUTHOR, source_commit=first["commit_oid"])["written"] == len(files)
     assert {name: (account / name).read_bytes() for name in files} == files
+    client.git_commit(**AUTHOR, message="lets the lender record sizes and times")
     assert client.read("/local/acme/d/f") == b"5"
     overwrite_unnoticed(account / "d/f", b"6")
-    assert client.git_commit(**AUTHOR, message="not from the cache")["changed"] == 1
+    assert client.git_commit(**AUTHOR, message="not from a cache")["changed"] == 1
 
 
 print(json.dumps(globals()[sys.argv[1]](*json.loads(sys.argv[2]))))

@@ -145,6 +145,7 @@ for reference in (
     record("git_show", account="acme", target_ref=reference)
     record("git_log", account="acme", branch=reference, limit=2)
     record("git_diff_paths", account="acme", head=reference, paths=["a", "a.b"])
+record("git_diff_text", before="a\nb\n", after="a\nc\n", fromfile="x", tofile="y")
 for name in ("git_commit", "git_restore", "git_show", "git_log", "git_diff_paths"):
     record(name)
     record(name, account="acme")

@@ -131,6 +131,8 @@ class Scripts:
 
     def open(self, mounts: dict, sections: dict, release: tuple) -> None:
         stand_in.install()
+        if "git" in sections:
+            stand_in.lend()
         import ragfs_python
 
         config = {"service_name": "t", **sections}

@@ -17,6 +17,8 @@ _client = None  # in the child
 def _mount(module: Path, plugin: str, parameters: dict, ov_conf: Path | None, sections: dict) -> None:
     global _client
     ragfs_python = stand_in.load_module(module)
+    if "git" in sections:
+        stand_in.lend()
     _client = ragfs_python.RAGFSBindingClient(ov_conf and str(ov_conf), {"service_name": "test", **sections})
     _client.mount(plugin, "/local", parameters)
 

@@ -43,6 +43,8 @@ def new_client(options: dict, plugin: str, parameters: dict):
     sections = {
         name: value for name, value in options.items() if name not in ("is_unlocked", "ov_conf")
     }  # see nodes.py
+    if "git" in sections:
+        stand_in.lend()
     client = ragfs_python.RAGFSBindingClient(options.get("ov_conf"), sections)
     client.mount(plugin, "/local", parameters)
     return Unlocked(client) if options.get("is_unlocked") else client

@@ -30,11 +30,19 @@ def install(package: Path | str | None = None) -> None:
     pyagfs.AGFSClientError = base
     for name in [f"AGFS{kind}Error" for kind in AGFS_ERRORS] + GIT_ERRORS:
         setattr(pyagfs, name, type(name, (base,), {}))
+    pyagfs.GitRestoreWritebackPartialError.__init__ = lambda self, _message, payload: vars(self).update(payload)
     pyagfs.AGFSPathNotFoundError = type("AGFSPathNotFoundError", (pyagfs.AGFSNotFoundError,), {})
     modules["openviking"].storage = modules["openviking.storage"]
     modules["openviking"].pyagfs = pyagfs
     modules["openviking.storage"].errors = errors
     sys.modules.update(modules)
+
+
+def lend() -> None:
+    """After install(), lets our module find the bundled module, which snapshots need. Downloads OpenViking's wheel."""
+    from harness import upstream  # Some users of this file cannot import the rest of the harness.
+
+    sys.modules["openviking"].__path__ = [f"{upstream.package()}/openviking"]
 
 
 def pyagfs():

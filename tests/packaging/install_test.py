@@ -12,7 +12,7 @@ from harness.command import PROGRAM
 from harness.support import BUILD, ROOT
 from installation import Installation, run
 
-FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "git", "fuse"]
+FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "fuse"]
 
 
 def test_installed_build_works(tmp_path):
@@ -128,9 +128,6 @@ def check_minimal_module(installed, site):
     assert "RAGFS_WITH_REDIS" in python(cache={"enabled": True, "provider": "redis"})
     assert "RAGFS_WITH_REDIS" in python(cache={"runtime_enabled": True}, pathlock={"provider": "cache"})
     assert "RAGFS_WITH_SERVER" in python(ragfs_config=installed.config(python={"metrics_listen": "127.0.0.1:0"}))
-    assert "RAGFS_WITH_GIT" in python(git={"enabled": True, "local": {"base_dir": str(installed.folder)}})
-    for method in re.findall(r"def (git_\w+)", (ROOT / "python/ragfs_python/_native.pyi").read_text()):
-        assert "RAGFS_WITH_GIT" in python(f"client.{method}(account='a')")
 
 
 @pytest.mark.full
@@ -161,14 +158,12 @@ def test_build_without_optional_features(tmp_path):
     run("cmake", "--install", build, "--prefix", site, "--component", "python")
     # The optional libraries are installed on this machine, so check that their headers were not used.
     headers = run("ninja", "-C", build, "-t", "deps")
-    assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|git2|fuse3/)\S*", headers)
+    assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|fuse3/)\S*", headers)
     shutil.rmtree(build)
 
     [module] = set(site.iterdir()) - {site / "ragfs", site / "ragfs_asyncio", site / "ragfs_fsspec"}
     for binary in [*installed.binaries(), module]:
-        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost|fuse)|not found", run("ldd", binary)), (
-            binary
-        )
+        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|boost|fuse)|not found", run("ldd", binary)), binary
     check_minimal_program(installed)
     check_minimal_module(installed, site)
     installed.check_plugin_host()

@@ -7,7 +7,9 @@ import pytest
 from harness import git_checks
 from harness.git_checks import scenario
 from harness.support import run
-from harness.workers import OURS, run_python
+from harness.workers import run_python
+
+pytestmark = pytest.mark.integration
 
 
 def in_directory(store: Path) -> dict:
@@ -19,12 +21,6 @@ def fsck(store: Path) -> None:
     run(["git", f"--git-dir={store}/acme", "fsck", "--strict"], env={"GIT_INDEX_FILE": f"{store}/none"})
 
 
-def test_store_is_a_valid_repository(tmp_path):
-    git_checks.run_worker(OURS, tmp_path / "root", in_directory(tmp_path / "store"), "all")
-    fsck(tmp_path / "store")
-
-
-@pytest.mark.integration
 def test_git_is_compatible_with_upstream(upstream_module, tmp_path):
     stores = [tmp_path / "our_store", tmp_path / "upstream_store"]
     git_checks.check_same_results(upstream_module, tmp_path, *map(in_directory, stores))
@@ -32,7 +28,6 @@ def test_git_is_compatible_with_upstream(upstream_module, tmp_path):
         fsck(store)
 
 
-@pytest.mark.integration
 def test_modules_commit_alternately(upstream_module, tmp_path):
     (tmp_path / "root").mkdir()
     git_checks.check_alternating_commits(upstream_module, in_directory(tmp_path / "store"), tmp_path / "root")
@@ -43,24 +38,13 @@ def test_concurrent_commits_are_not_lost(tmp_path):
     git_checks.check_concurrent_commits(in_directory(tmp_path / "store"), tmp_path / "root")
 
 
-def test_log_scan_limit_and_ambiguous_commit_id(tmp_path):
-    assert scenario("long_history", tmp_path / "store", tmp_path) == {
-        "at_limit": [],
-        "unfiltered": 1001,
-        "ambiguous": "AGFSInvalidOperationError",
-        "beyond_limit": "AGFSInvalidOperationError: snapshot log scan limit exceeded: scanned 1000/1000 commits, "
-        "matched 0/20",
-        "author": {"name": "a", "email": "b", "time_seconds": 1, "tz_offset_seconds": 5400},
-    }
-
-
 @pytest.mark.parametrize("name", ["unreadable_files", "unreadable_objects", "unusual_names"])
 def test_nothing_is_taken_for_absent(tmp_path, name):
     scenario(name, tmp_path)
 
 
 def test_git_config_path(tmp_path):
-    s3 = "[git]\nenabled = true\nbackend = 's3'\n[git.s3]\nregion = 'r'\naccess_key = 'a'\nsecret_key = 'b'\n"
+    s3 = "[git]\nenabled = true\nbackend = 's3'\n[git.s3]\nregion = 'r'\nendpoint = 'http://127.0.0.1:9'\n"
     local = "[git]\nenabled = true\nlocal.base_dir = 'x'"
     off, on = ({"status": "healthy", "git_enabled": enabled} for enabled in ("false", "true"))
     expected = {
@@ -77,47 +61,24 @@ def test_git_config_path(tmp_path):
     assert scenario("health_of_each", tmp_path / "git.toml", list(expected)) == list(expected.values())
 
 
-# Moves the branch while a commit, which has already read it, waits for the lock on the store.
-CONCURRENT_COMMIT = """
-import fcntl, os, sys
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-from harness import stand_in
-from harness.support import wait_until
-stand_in.install()
+WITHOUT_OPENVIKING = """
+import sys
 import ragfs_python
-root, store = sys.argv[1:]
-client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": {
-    "enabled": True, "backend": "local", "default_branch": "main", "author_name": "A", "author_email": "a@b",
-    "local": {"base_dir": store}}})
-client.mount("localfs", "/local", {"local_dir": root})
-
-def commit(data):
-    client.write("/local/acme/f", data, ctx={"account_id": "acme"})
-    return client.git_commit(account="acme", branch="main", message="m", author_name="N", author_email="n@e")
-
-first = commit(b"1")["commit_oid"]
-commit(b"22")
-branch = Path(store, "acme/refs/heads/main")
-fcntl.flock(os.open(f"{store}/acme", os.O_RDONLY), fcntl.LOCK_EX)  # any reader can do this, so it must block nothing
-lock_file = f"{store}/acme/.ragfs-tmp-00000000-00000000-0000000000000000"
-lock = os.open(lock_file, os.O_WRONLY | os.O_CREAT)
-fcntl.flock(lock, fcntl.LOCK_EX)
-def commit_has_opened_the_lock():
-    return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(os.path.realpath(lock_file)) > 1
-
-with ThreadPoolExecutor() as pool:
-    third = pool.submit(commit, b"333")
-    waited = wait_until(commit_has_opened_the_lock)
-    branch.write_text(first)
-    os.close(lock)
-assert waited, f"the commit did not wait for the lock: {third.exception()!r}"
-assert type(third.exception()) is stand_in.pyagfs().GitConcurrentCommitError, repr(third.exception())
-assert branch.read_text() == first
-print("done")
+git = {"enabled": True, "local": {"base_dir": sys.argv[1]}}
+client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": git})
+assert client.health()["git_enabled"] == "true"
+for use in (
+    lambda: client.git_log(account="acme", branch="main"),
+    lambda: client.git_diff_text(before="", after="", fromfile="", tofile=""),
+    lambda: ragfs_python.PrivacyMatcher,
+    lambda: ragfs_python.PrivacyExtractor,
+):
+    try:
+        use()
+    except ImportError as error:
+        print("pip install openviking" in str(error))
 """
 
 
-def test_commit_to_a_moved_branch_raises_concurrent_commit_error(tmp_path):
-    (tmp_path / "root").mkdir()
-    assert run_python("-c", CONCURRENT_COMMIT, tmp_path / "root", tmp_path / "store") == "done"
+def test_without_openviking_the_error_says_to_install_it(tmp_path):
+    assert run_python("-c", WITHOUT_OPENVIKING, tmp_path).split() == ["True"] * 4

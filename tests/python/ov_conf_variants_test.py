@@ -324,7 +324,7 @@ def test_snapshots_without_credentials_fail_only_when_they_are_used(modules, min
     git = {"backend": "s3", "s3": s3_section(minio, access_key=None)}
     with modules[1].started(new_file(tmp_path, "case", json.dumps({"git": git}))):
         modules[1]("write", "/local/a/f", "x")
-        assert "git.s3: s3fs: no credentials" in modules[1].attempt("snapshots")["error"]
+        assert "no credentials for bucket" in modules[1].attempt("snapshots")["error"]
 
 
 def test_a_null_prefix_selects_the_place_that_holds_the_tree(modules, minio, tmp_path):

@@ -52,7 +52,7 @@ class Calls:
         self._client.pathlock_release(CTX, lease)
 
     def snapshots(self) -> list:
-        return self._client.git_log(account="a", branch="main")
+        return self._client.git_commit(account="a", branch="main", message="m", author_name="N", author_email="n@e")
 
     def stop(self) -> None:
         client, self._client = self._client, None

@@ -120,6 +120,7 @@ def test_commands_beside_the_server(tree, tmp_path):
     ragfs(*config, "write", FILE, "later")
 
 
+@pytest.mark.integration
 def test_a_refused_snapshot_restore_does_not_move_the_branch(tmp_path):
     tree, author = local_tree(tmp_path / "viking"), {"author_name": "a", "author_email": "a@example.com"}
     options = {

@@ -140,6 +140,7 @@ def test_copy_in_the_module_keeps_private_files_private(tmp_path):
     assert [mode(tree / "new" / name) for name in (*names, "")] == [0o600, 0o640, 0o644, 0o755]
 
 
+@pytest.mark.integration
 def test_snapshots_are_private(tmp_path):
     git = {"enabled": True, "backend": "local", "local": {"base_dir": str(tmp_path / "snapshots")}}
     peer = Peer(

@@ -1,23 +1,22 @@
 """Snapshots exclude ignored and derived files, and a restore does not touch them."""
 
 import json
-import random
 from pathlib import Path
 
 import pytest
 
-from harness import upstream
-from harness.support import FULL, stress_seed
-from harness.workers import OURS, run_python
+from harness.workers import run_python
+
+pytestmark = pytest.mark.integration
 
 DERIVED = ["v.faiss", "a/v.index", "embedding_cache/e", "a/embedding_cache/b/e", "a/.abstract.md", "temp/t"]
 SIMILAR_TO_DERIVED = ["v.faiss.md", "d.index/f", "b/embedding_cache", "my_embedding_cache/e", "a/temp/t"]
 INVALID_RULES = ["!k.env", "x\n  !k", "a\\b", "\udcff", "#" * 65537, "{k.env", "[z-a]"]
 
 
-def run_cases(cases: list, module: Path = OURS) -> list:
+def run_cases(cases: list) -> list:
     worker = Path(__file__).with_name("snapshot_worker.py")
-    return json.loads(run_python(worker, module=module, stdin=json.dumps(cases)))
+    return json.loads(run_python(worker, stdin=json.dumps(cases)))
 
 
 def put(paths: list[str], text: str = "old") -> list:
@@ -88,46 +87,3 @@ def test_a_rejected_restore_changes_nothing(steps, error):
     [result] = run_cases([[*put(["a"]), ["commit", None], *put(["a", "b"], "new"), ["commit", None], *steps]])
     assert error in result["restore_errors"][0]
     assert result["files"] == {"a": "new", "b": "new"}
-
-
-def random_rule(generator: random.Random) -> str:
-    parts = ["a", "b", "*", "**", "?", "*.env", "k.*", "[ab]", "[!a]*", "{a,k.env}", "a**", "né", "["]
-    rule = "/".join(generator.choices(parts[:-1], k=generator.choice([0, 0, 1, 2])) + [generator.choice(parts)])
-    return generator.choice(["", "", "/", " ", "#"]) + rule + generator.choice(["", "", "/", " \r"])
-
-
-@pytest.mark.integration
-@pytest.mark.slow
-def test_generated_rules_exclude_the_same_files_as_upstream():
-    generator = random.Random(stress_seed(1))
-    files = [
-        "k.env",
-        "né",
-        "[",
-        "a/k.env",
-        "a/b/a",
-        "a/b/c/k.md",
-        "b/a/b",
-        "b/b",
-        "ab/.ovgitignore",
-        "a/.path.ovlock.d/f",
-        "b/.git/f",
-        *DERIVED,
-    ]
-    scopes = [None, None, ["a"], ["a/k.env", "b", "b/b"], ["gone.env"], []]
-    texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 40)]
-    cases = [
-        [
-            *put(files),
-            ["commit", None],
-            *put([".ovgitignore"], text),
-            *put(files, "new"),
-            ["commit", generator.choice(scopes)],
-            ["restore", 0],
-        ]
-        for text in texts + INVALID_RULES
-    ]
-    results = run_cases(cases)
-    assert sum("error" not in result["commits"][1] for result in results) > len(texts) / 4
-    for text, ours, expected in zip(texts + INVALID_RULES, results, run_cases(cases, upstream.directory())):
-        assert ours == expected, text

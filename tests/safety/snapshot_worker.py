@@ -13,6 +13,7 @@ from pathlib import Path
 from harness import stand_in
 
 stand_in.install()
+stand_in.lend()
 import ragfs_python  # noqa: E402
 
 BRANCH = {"account": "acme", "branch": "main", "author_name": "N", "author_email": "n@e"}
@@ -37,6 +38,7 @@ def run_case(steps: list) -> dict:
         "author_name": "A",
         "author_email": "a@b",
         "local": {"base_dir": str(work / "store")},
+        "snapshot": {"log": {"provider": "none"}},
     }
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": git})
     client.mount("localfs", "/local", {"local_dir": str(account.parent)})

@@ -16,7 +16,7 @@ def test_every_method_is_timed_or_has_a_reason_not_to_be():
     members = [member for node in classes for member in node.body]
     methods = {node.name for node in members if isinstance(node, ast.FunctionDef) and not node.name.startswith("_")}
     exempt = set(" ".join(calls_scenarios.NOT_TIMED.values()).split())
-    used = set(re.findall(r'(?:client\.|matcher\.|extractor\.|")(\w+)', source.text("bench/calls_scenarios.py")))
+    used = set(re.findall(r'(?:client\.|")(\w+)', source.text("bench/calls_scenarios.py")))
     assert len(methods) > 40 and exempt <= methods
     assert methods - exempt - used == set()
 
@@ -34,7 +34,7 @@ def test_a_write_is_compared_without_syncs_and_shown_with_them():
     assert slow == {"ratio": 0.5, "spread": [0.5, 0.5], "us": 8, "upstream_us": 4, "synced_us": 1000}
     rows = {"disk.rm.1KB": slow, "s3.git.log": slow | {"ratio": 3, "rounds": 1}}
     keys = bench_calls.headline(rows)
-    assert (keys["rm"], keys["append"], keys["git_read_rounds"], keys["rows_behind"]) == (0.5, None, 1, 1)
+    assert (keys["rm"], keys["append"], keys["rows_behind"]) == (0.5, None, 1)
     rows["disk.rm.10MB"] = slow | {"ratio": 2.5}
     page = "\n".join(report_sections.calls(keys | {"rows": rows, "s3_latency_ms": 15}))
     assert "faster in 1 of 3 rows" in page and "| `disk.rm.1KB` | 0.500 | 8.00 | 4.00 | 1,000 | 2.50 |" in page

@@ -53,8 +53,8 @@ bool is_unsupported(int result) {
 TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
 
 std::string TempNames::next() {
-  return fmt::format("{}{}{}-{:08x}-{:08x}{:08x}", kOuterPrefix, kPrefix, machine_, static_cast<uint32_t>(pid_), instance_id_,
-                     counter_.fetch_add(1, std::memory_order_relaxed));
+  return fmt::format("{}{}{}-{:08x}-{:08x}{:08x}", kOuterPrefix, kPrefix, machine_, static_cast<uint32_t>(pid_),
+                     instance_id_, counter_.fetch_add(1, std::memory_order_relaxed));
 }
 
 std::string TempNames::fixed(uint64_t id) { return fmt::format("{}00000000-00000000-{:016x}", kPrefix, id); }

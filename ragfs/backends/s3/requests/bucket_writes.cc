@@ -215,7 +215,7 @@ std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vec
     } else if (!*supported) {
       results[i] = fail(ErrorCode::not_supported,
                         fmt::format("s3 PUT {}: the store does not enforce conditional writes, so it cannot "
-                                    "order this write; for snapshots, set git.backend to local",
+                                    "order this write",
                                     keys[i]));
     }
   }

@@ -1,0 +1,331 @@
+"""Scenarios of snapshot_guards_test.py. Arguments: the name of a function, a directory, and its arguments as JSON."""
+
+import errno
+import fcntl
+import itertools
+import json
+import os
+import signal
+import sys
+import threading
+import zlib
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness.git_client import AUTHOR, MAIN, RAGFSBindingClient, failure, open_client, put
+from harness.support import wait_until
+from ragfs_python import _lender, _snapshot_repository, _snapshot_restore  # isort: skip (git_client prepares them)
+from ragfs_python._snapshot_objects import blob_id
+
+WORK = Path(sys.argv[2])
+ROOT, REPOSITORY = WORK / "root", WORK / "store/acme"
+GIT = {"enabled": True, "local": {"base_dir": str(REPOSITORY.parent)}, "snapshot": {"log": {"provider": "none"}}}
+OLD_TEMP, LOCK = ".ragfs-tmp-0123abcd-00000001-0123456789abcdef", ".ragfs-tmp-00000000-00000000-0000000000000000"
+ACME = {"account_id": "acme"}
+ROOT.mkdir(exist_ok=True)
+
+
+def local_client(**sections):
+    return open_client(GIT, str(ROOT), **sections)
+
+
+def mounted(plugin: str, parameters: dict):
+    client = RAGFSBindingClient(config={"service_name": "s", "git": GIT})
+    client.mount(plugin, "/local", parameters)
+    return client
+
+
+def snapshot(client, files: dict | None = None, **options) -> str:
+    for path, data in (files or {}).items():
+        put(client, path, data)
+    return client.git_commit(**{**AUTHOR, "message": "m", **options})["commit_oid"]
+
+
+def stored(client, commit: str = "main") -> dict:
+    """The files of a commit in the directory d."""
+    paths = [path for path, _ in client.git_diff_paths(account="acme", head=commit, paths=["d"])]
+    return {path: client.git_show(account="acme", target_ref=commit, path=path)["bytes"] for path in paths}
+
+
+def read(client, path: str) -> bytes:
+    return client.read(f"/local/acme/{path}", ctx=ACME)
+
+
+def check_round_trip(client, data: bytes) -> None:
+    first = snapshot(client, {"d/f": data})
+    assert stored(client)["d/f"] == data
+    snapshot(client, {"d/f": b"later", "d/new": b"later"})
+    assert client.git_restore(**AUTHOR, source_commit=first)["deleted_paths"] == ["d/new"]
+    assert read(client, "d/f") == data
+    assert not list(REPOSITORY.glob("ragfs-staging-*"))
+
+
+def files_change_during_commits():
+    client, stop = local_client(), threading.Event()
+    versions = [bytes([letter]) * 20_000 for letter in b"abc"]
+    put(client, "d/kept", versions[0])
+
+    def change(name: str):
+        for data in itertools.takewhile(lambda _: not stop.is_set(), itertools.cycle(versions)):
+            put(client, "d/kept" if name == "kept" else f"d/{name}/f", data)
+            if name != "kept":
+                client.rm(f"/local/acme/d/{name}", True)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(change, name) for name in ("kept", "gone")]
+        try:
+            commits = {snapshot(client) for _ in range(60)}
+        finally:
+            stop.set()
+    assert [writer.result() for writer in writers] and len(commits) > 1
+    for commit in commits:
+        files = stored(client, commit)
+        assert files.keys() - {"d/gone/f"} == {"d/kept"} and all(data in versions for data in files.values()), [*files]
+
+
+def own_files_are_neither_stored_nor_restored():
+    client = local_client()
+    first = snapshot(client, {"d/f": b"1"})
+    own = [ROOT / "acme/d" / name for name in (OLD_TEMP, LOCK)]
+    for file in own:
+        file.write_bytes(b"in use")
+    snapshot(client, {"d/f": b"22"})
+    assert stored(client) == {"d/f": b"22"}
+
+    theirs = _lender.LenderClient({"service_name": "s", "git": GIT})
+    theirs.call("mount", "localfs", "/local", {"local_dir": str(ROOT)})
+    polluted = theirs.call("git_commit", **AUTHOR, message="by upstream's module")["commit_oid"]
+    assert len(stored(client)) == 3
+    assert client.git_restore(**AUTHOR, source_commit=first, dry_run=True)["diff"]["to_delete"] == []
+    assert client.git_restore(**AUTHOR, source_commit=first)["deleted_paths"] == []
+    for file in own:
+        file.unlink()
+    assert client.git_restore(**AUTHOR, source_commit=polluted)["written_paths"] == ["d/f"]
+    assert os.listdir(ROOT / "acme/d") == ["f"]
+
+
+def links_do_not_lead_out_of_the_mount():
+    client = local_client()
+    first = snapshot(client, {"d/f": b"inside"})
+    (WORK / "outside").mkdir()
+    (WORK / "outside/secret").write_bytes(b"outside")
+    link = ROOT / "acme/d/link"
+    for target, named in (("outside/secret", "d/link"), ("outside", "d/link/secret")):
+        link.symlink_to(WORK / target)
+        for paths in (None, ["d"], [named]):
+            assert "d/link" in str(failure(client.git_commit, **AUTHOR, message="m", paths=paths))
+        link.unlink()
+    assert client.git_log(**MAIN)[0]["oid"] == first
+
+    # An excluded link or FIFO stops no commit, and a link to a directory is not followed.
+    link.symlink_to(WORK / "outside/secret")
+    os.mkfifo(ROOT / "acme/d/fifo")
+    (ROOT / "acme/d/loop").symlink_to(".")
+    (ROOT / "acme/d/alias").symlink_to("f")
+    put(client, ".ovgitignore", b"link\nfifo\n")
+    result = client.git_commit(**AUTHOR, message="m")
+    assert stored(client) == {"d/alias": b"inside", "d/f": b"inside"} and result["ignored"] == 2
+    assert not list(REPOSITORY.glob(f"objects/*/{blob_id(b'outside')[2:]}"))
+
+
+def mounts_that_the_lender_cannot_read():
+    check_round_trip(mounted("memfs", {}), b"in memory")
+    check_round_trip(mounted("sqlfs", {"db_path": str(WORK / "files.db")}), bytes(range(256)) * 16_000)
+
+
+def keys_that_only_ragfs_knows():
+    old, new = bytes(range(32)), bytes(range(1, 33))
+    (WORK / "keys").write_text(old.hex())
+    check_round_trip(local_client(), b"under the old key")
+    (WORK / "keys").write_text(f"{new.hex()}\n{old.hex()}\n")
+    client = local_client()
+    snapshot(client, {"d/g": b"under the new key"})
+    assert stored(client) == {"d/f": b"under the old key", "d/g": b"under the new key"}
+    assert (ROOT / "acme/d/f").read_bytes().startswith(b"OVE1")
+
+
+def each_commit_has_the_latest_bytes(mount: dict):
+    client = open_client(GIT, mount)
+    for number in range(3):
+        snapshot(client, {"d/f": b"%d" % number})
+        assert stored(client) == {"d/f": b"%d" % number}
+    check_round_trip(client, b"restored")
+
+
+def commit(message: str):
+    snapshot(
+        local_client(), {f"d/{number}": message.encode() * 5000 + bytes(number) for number in range(9)}, message=message
+    )
+
+
+def commit_without_syncs(message: str):
+    """Dies at the worst moment: the new ref has reached the disk, but the objects have not."""
+
+    def die(_):
+        os.fsync(os.open(REPOSITORY / "refs/heads/main", os.O_RDONLY))
+        print("done", flush=True)
+        os._exit(0)
+
+    _snapshot_repository.LocalRepository._sync = die
+    commit(message)
+
+
+def has_history(messages: list):
+    client = local_client()
+    history = client.git_log(**MAIN)
+    assert [entry["message"] for entry in history] == messages, history
+    for entry in history:
+        expected = {f"d/{number}": entry["message"].encode() * 5000 + bytes(number) for number in range(9)}
+        assert stored(client, entry["oid"]) == expected
+
+
+def a_commit_replaces_a_truncated_object():
+    client = local_client()
+    for data in (b"in the first commit", b"in a later one"):
+        file = REPOSITORY / "objects" / blob_id(data)[:2] / blob_id(data)[2:]
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(zlib.compress(b"blob %d\0%b" % (len(data), data))[:-5])
+        snapshot(client, {"d/f": data})
+        assert stored(client) == {"d/f": data}
+
+
+def a_failed_sync_does_not_move_the_branch():
+    def fail(_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    client = local_client()
+    first, second = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
+    put(client, "d/f", b"333")
+    repository = _snapshot_repository.LocalRepository
+    for method, arguments in ((client.git_commit, {"message": "m"}), (client.git_restore, {"source_commit": first})):
+        sync, repository._sync = repository._sync, fail
+        assert "cannot sync" in str(failure(method, **AUTHOR, **arguments))
+        repository._sync = sync
+        assert client.git_log(**MAIN)[0]["oid"] == second and read(client, "d/f") == b"333"
+    snapshot(client)
+    assert stored(client) == {"d/f": b"333"} and len(client.git_log(**MAIN)) == 3
+
+
+def a_commit_waits_for_the_lock_of_the_repository():
+    """Release 0.8 takes the same lock."""
+    client = local_client()
+    first = snapshot(client, {"d/f": b"1"})
+    fcntl.flock(os.open(REPOSITORY, os.O_RDONLY), fcntl.LOCK_EX)  # Any reader can do this, so it must block nothing.
+    lock = os.open(REPOSITORY / LOCK, os.O_WRONLY | os.O_CREAT)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+
+    def is_waiting() -> bool:
+        return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(str(REPOSITORY / LOCK)) > 1
+
+    with ThreadPoolExecutor() as pool:
+        second = pool.submit(snapshot, client, {"d/f": b"22"})
+        has_waited, head = wait_until(is_waiting), client.git_log(**MAIN)[0]["oid"]
+        os.close(lock)
+    assert has_waited and head == first and client.git_log(**MAIN)[0]["oid"] == second.result()
+
+
+def a_restore_reaches_the_cache_and_the_backup():
+    backup = {"name": "b", "backend": "localfs", "params": {"local_dir": str(WORK / "backup")}}
+    (WORK / "backup").mkdir()
+    client = mounted("localfs", {"local_dir": str(ROOT), "backups": {"items": [backup]}})
+    first = snapshot(client, {"d/f": b"old"})
+    snapshot(client, {"d/f": b"new", "d/e/added": b"new"})
+    assert wait_until((WORK / "backup/acme/d/e/added").exists) and read(client, "d/f") == b"new"
+    lease = client.pathlock_acquire_tree(ACME, "/local/acme/d")
+    assert "is locked" in str(failure(client.git_restore, **AUTHOR, source_commit=first))
+    client.git_restore(**AUTHOR, source_commit=first, project_dir="d", ctx={**ACME, "lease_ref": lease["lease_ref"]})
+    client.pathlock_release(ACME, lease)
+    assert read(client, "d/f") == b"old" and [entry["name"] for entry in client.ls("/local/acme/d")] == ["f"]
+    copy = WORK / "backup/acme/d"
+    assert wait_until(lambda: not (copy / "e").exists() and (copy / "f").read_bytes() == b"old")
+
+
+def a_restore_exchanges_files_and_directories():
+    client = local_client()
+    as_file = snapshot(client, {"d/notes": b"a file"})
+    client.rm("/local/acme/d/notes")
+    as_directory = snapshot(client, {"d/notes/a.md": b"in a directory"})
+    assert client.git_restore(**AUTHOR, source_commit=as_file)["written_paths"] == ["d/notes"]
+    assert read(client, "d/notes") == b"a file"
+    client.git_restore(**AUTHOR, source_commit=as_directory)
+    assert read(client, "d/notes/a.md") == b"in a directory"
+    client.rm("/local/acme/d/notes", True)
+    client.git_restore(**AUTHOR, source_commit=as_file)
+    assert read(client, "d/notes") == b"a file"
+
+
+def an_interrupted_restore_tries_every_file():
+    client = local_client()
+    first = snapshot(client, {"d/a": b"1", "d/b": b"1"})
+    snapshot(client, {"d/a": b"22", "d/b": b"22"})
+    client.rm("/local/acme/d/a")
+    put(client, "d/a/obstacle")
+    write, interrupted = _snapshot_restore.Restore._write, threading.Event()
+
+    def interrupt(*_):
+        if not interrupted.is_set():
+            interrupted.set()
+            raise KeyboardInterrupt
+
+    def write_after_ctrl_c(*arguments):
+        wait_until(lambda: signal.pthread_kill(threading.main_thread().ident, signal.SIGINT) or interrupted.is_set())
+        write(*arguments)
+
+    signal.signal(signal.SIGINT, interrupt)
+    _snapshot_restore.Restore._write = write_after_ctrl_c
+    try:
+        report = client.git_restore(**AUTHOR, source_commit=first)
+    except KeyboardInterrupt as error:
+        report = vars(error.__cause__)
+    assert [path for path, _ in report["failed_writes"]] == ["d/a"] and report["written_paths"] == ["d/b"], report
+    assert read(client, "d/b") == b"1"
+
+
+def a_killed_restore_leaves_no_plaintext():
+    client = local_client(encryption={"root_key": bytes(range(32)), "provider_type": 1})
+    first = snapshot(client, {"d/f": b"classified"})
+    assert stored(client) == {"d/f": b"classified"}
+    snapshot(client, {"d/f": b"later"})
+    if (child := os.fork()) == 0:
+        _snapshot_restore.Restore._write = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
+        client.git_restore(**AUTHOR, source_commit=first)
+    assert os.waitpid(child, 0)[1] == signal.SIGKILL
+    (staged,) = REPOSITORY.glob("ragfs-staging-*/acme/d/f")
+    assert b"classified" not in staged.read_bytes()
+    # These are the steps of the manual for an incomplete restore.
+    snapshot(client)
+    client.git_restore(**AUTHOR, source_commit=first)
+    assert read(client, "d/f") == b"classified" and not list(REPOSITORY.glob("ragfs-staging-*"))
+
+
+def a_child_of_fork_takes_snapshots():
+    log = {"log": {"provider": "sqlite", "sqlite": {"path": str(WORK / "log.db")}}}
+    client = open_client({**GIT, "snapshot": log}, str(ROOT))
+    check_round_trip(client, b"in the parent")
+    if (child := os.fork()) == 0:
+        signal.alarm(120)
+        check_round_trip(client, b"in the child")
+        client.close()
+        sys.exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+    assert len(client.git_log(**MAIN, paths=["d/f"])) == 6
+    check_round_trip(client, b"in the parent again")
+
+
+def later_methods_reach_the_lender():
+    """A method that the installed version lacks is missing from our client too."""
+    client = local_client()
+    first, second = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
+    if not hasattr(_lender.load().RAGFSBindingClient, "git_delete"):
+        assert isinstance(failure(lambda: client.git_delete(account="acme", commit_ids=[first])), AttributeError)
+        return
+    assert client.git_path_is_file(account="acme", commit_oid=first, path="d/f")
+    assert client.git_delete(account="acme", commit_ids=[first])["deleted"] == [first]
+    assert [entry["oid"] for entry in client.git_log(**MAIN)] == [second]
+    assert client.git_gc(account="acme")["scanned"] > 0 and stored(client) == {"d/f": b"22"}
+    client.git_remove_account(account="acme")
+    assert not REPOSITORY.exists()
+
+
+globals()[sys.argv[1]](*json.loads(sys.argv[3]))
+print("done")
