@@ -12,6 +12,7 @@ import pytest
 
 from harness import upstream
 from harness.call_context import ctx_of
+from harness.config import HITS
 from harness.hosts import Host
 from harness.nodes import Node, local_tree, new_s3_tree, wait_for
 from harness.s3_deployed import objects_below, put_objects, send
@@ -118,7 +119,8 @@ def test_a_child_watches_the_mounted_directory_after_a_change_of_the_working_dir
     link.symlink_to(root)
     (root / "file").write_bytes(b"old")
     with Node(("localfs", {"local_dir": os.path.relpath(link)})) as node:
-        node.call("mount", "sqlfs", "/sql", {"backend": "sqlite", "db_path": os.path.relpath(tmp_path / "tree.db")})
+        database = {"backend": "sqlite", "db_path": os.path.relpath(tmp_path / "tree.db")}
+        node.call("mount", "sqlfs", "/sql", database | HITS)
         node.call("write", "/sql/file", b"row")
         node.call("chdir", str(root))
         with node.fork() as child:

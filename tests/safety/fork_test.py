@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.s3_servers import KEY, SECRET
 from harness.support import installed_tool, reserved_port, run
 from harness.workers import EMBEDDED, NO_CACHE, run_python
@@ -33,7 +33,7 @@ def mount(request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     name = getattr(request, "param", "localfs")
     if name in ("postgresql", "mariadb"):
-        return ["sqlfs", request.getfixturevalue(name)]
+        return ["sqlfs", request.getfixturevalue(name) | HITS]
     if name == "s3":
         return [
             "s3fs",
@@ -43,6 +43,7 @@ def mount(request, tmp_path, monkeypatch):
                 "endpoint": request.getfixturevalue("minio"),
                 "access_key_id": KEY,
                 "secret_access_key": SECRET,
+                **HITS,
             },
         ]
     (tmp_path / "root").mkdir()
@@ -52,7 +53,7 @@ def mount(request, tmp_path, monkeypatch):
         "localfs": ["localfs", {"local_dir": f"{tmp_path}/root"}],
         "backed_up": ["localfs", {"local_dir": f"{tmp_path}/root", "backups": {"items": [backup]}}],
         "memfs": ["memfs", {}],
-        "sqlite": ["sqlfs", {"db_path": "tree.db"}],
+        "sqlite": ["sqlfs", {"db_path": "tree.db", **HITS}],
         "sqlite_memory": ["sqlfs", {"db_path": ":memory:"}],
         "sqlite_queue": ["queuefs", {"backend": "sqlite", "db_path": "queue.db"}],
         "redis_queue": ["queuefs", {"backend": "cache"}],

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
+from harness.config import HITS
 from harness.hosts import Host
 from harness.nodes import Node, concurrently, new_s3_tree
 from harness.s3_deployed import objects_below, put_objects, send
@@ -176,7 +177,7 @@ class History:
                 node.call("close")
             case "unmount":
                 node.call("unmount", "/local")
-                node.call("mount", self._tree[0], "/local", self._tree[1])
+                node.call("mount", self._tree[0], "/local", HITS | self._tree[1])
             case "exit" | "kill":
                 getattr(node, verb)()
                 node.start()
