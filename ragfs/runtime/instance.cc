@@ -216,7 +216,10 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
   mount.is_in_lock_set = [weak = std::weak_ptr(locks_), root = mount.path](PathView path) {
     const std::shared_ptr<PathLocks> locks = weak.lock();
     const Result<Path> absolute = Path::concat(root, path);
-    return locks != nullptr && absolute && locks->is_in_lock_set(*absolute);
+    if (locks == nullptr || !absolute) return false;
+    // The lock of the parent counts too, because OpenViking guards a session's files with an exact lock of their
+    // directory. That lock also marks the files, so their checks are from after its grant.
+    return locks->is_in_lock_set(*absolute) || locks->is_in_lock_set(absolute->view().parent());
   };
   return catch_exhaustion([&] { return cache()->wrap(mount, warnings); });
 }

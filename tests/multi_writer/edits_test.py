@@ -243,7 +243,12 @@ def test_summaries_listings_and_grep_need_no_check(other):
 
 @storages("s3", "sqlite")
 @pytest.mark.parametrize(
-    "method, locked", [("pathlock_acquire_exact", NOTE), ("pathlock_acquire_tree", "/local/notes")]
+    "method, locked",
+    [
+        ("pathlock_acquire_exact", NOTE),
+        ("pathlock_acquire_tree", "/local/notes"),
+        ("pathlock_acquire_exact", "/local/notes"),  # as OpenViking locks a session
+    ],
 )
 def test_a_check_lasts_for_two_seconds_under_its_lock_set(other, method, locked):
     def is_trusted_after(action, content: bytes) -> bool:
@@ -256,7 +261,8 @@ def test_a_check_lasts_for_two_seconds_under_its_lock_set(other, method, locked)
         lease = node.call(method, {}, locked)
         assert node.content(NOTE) == b"before"
         assert is_trusted_after(lambda: node.content(NOTE), b"before")
-        write = {"path": NOTE, "data": b"written", "ctx": {"lease_ref": lease["lease_ref"]}}
+        covers_file = locked == NOTE or "tree" in method
+        write = {"path": NOTE, "data": b"written", "ctx": {"lease_ref": lease["lease_ref"]} if covers_file else {}}
         assert is_trusted_after(lambda: node.call("with_keywords", "write", write), b"written")
         other.write(NOTE, b"during")
         if locked == NOTE:
