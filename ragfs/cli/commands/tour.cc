@@ -194,7 +194,7 @@ void allow_hits(const GlobalOptions& options, Config& config) {
   for (size_t i = 0; i < config.mounts.size(); ++i) {
     const bool is_given = options.content_revalidate_ms.has_value() ||
                           config.places.contains(fmt::format("storage.agfs.mounts[{}].content_revalidate_ms", i));
-    if (!is_given) config.mounts[i].content_revalidate_ms = kDefaultRevalidateMs;
+    if (!is_given && config.mounts[i].checks_content()) config.mounts[i].content_revalidate_ms = kDefaultRevalidateMs;
   }
 }
 
