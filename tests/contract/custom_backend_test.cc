@@ -34,6 +34,7 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     Config config;
     config.cache.state_dir = state.path();
     config.mounts.push_back({.path = "/m", .type = "custom", .custom_backend = backend});
+    config.mounts[0].content_revalidate_ms = kDefaultRevalidateMs;
     const auto instance = Instance::open(config);
     ASSERT_TRUE(instance) << instance.error().text();
     FileSystem& fs = (*instance)->fs();
@@ -41,11 +42,22 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     EXPECT_LT(backend->reads, 10);
     ASSERT_EQ(kind(fs.write({}, P("/m/f"), "+new", 0, WriteFlag::append)), "ok");
     EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "old+new");
-    if (!process_local) {
-      ASSERT_EQ(kind(backend->write({}, P("/f"), "outside", 0, WriteFlag::create, {})), "ok");
-      EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "outside");
-    }
     EXPECT_EQ(kind(fs.read({.bypass = {.cache = true}}, P("/m/throws"), 0, 0)), "internal");
+  }
+}
+
+TEST(CustomBackend, AReadReturnsThePresentContentByDefault) {
+  const TempDir state;
+  const auto backend = std::make_shared<ObservedMapBackend>();
+  backend->mutable_traits().process_local = false;
+  Config config;
+  config.cache.state_dir = state.path();
+  config.mounts.push_back({.path = "/", .type = "custom", .custom_backend = backend});
+  const auto instance = Instance::open(config);
+  ASSERT_TRUE(instance) << instance.error().text();
+  for (const std::string_view content : {"old", "new"}) {
+    ASSERT_EQ(kind(backend->write({}, P("/f"), content, 0, WriteFlag::create, {})), "ok");
+    EXPECT_EQ((*instance)->fs().read({}, P("/f"), 0, 0)->view(), content);
   }
 }
 
@@ -56,6 +68,7 @@ TEST(CustomBackend, DefaultTraitsAreSafe) {
   Config config;
   config.cache.state_dir = state.path();
   config.mounts.push_back({.path = "/", .type = "custom", .custom_backend = backend});
+  config.mounts[0].content_revalidate_ms = kDefaultRevalidateMs;
   const auto instance = Instance::open(config);
   ASSERT_TRUE(instance) << instance.error().text();
   FileSystem& fs = (*instance)->fs();
