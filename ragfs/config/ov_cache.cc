@@ -82,7 +82,12 @@ void read_ov_redis(const JsonDocument& conf, const std::string& params, OvValues
   redis.given_password = values.secret(params + ".password");
   redis.given_sentinel_password = values.secret(params + ".sentinel_password");
   values.copy(params + ".default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
-  values.copy(params + ".command_timeout_ms", "storage.agfs.cache.operation_timeout_ms");
+  // OpenViking 0.5.4 to 0.5.7 pass 0 for no limit. We bound every wait, so the default of its later releases applies.
+  if (const std::string timeout = params + ".command_timeout_ms"; conf.at(timeout) == 0 || conf.at(timeout) == "0") {
+    cache.operation_timeout_ms = kOvInstanceCommandTimeoutMs;
+  } else {
+    values.copy(timeout, "storage.agfs.cache.operation_timeout_ms");
+  }
 }
 
 void read_ov_dynamic(const JsonDocument& conf, const std::string& params, OvValues& values, CacheConfig& cache) {

@@ -229,6 +229,10 @@ TEST(OvConf, InstancesHaveTheDefaultsOfLaterReleases) {
   const auto limited = parse_config(
       ov_conf_with_instances(R"("cachefs": {"backend": "cache", "shared_redis_ttl_seconds": 7})"), "ov.conf");
   EXPECT_EQ(limited.value().cache.default_ttl_seconds, 7);
+  const auto unlimited = parse_config(R"({"cache": {"provider": "redis", "params": {"command_timeout_ms": 0}},
+                                          "storage": {"agfs": {"cachefs": {"backend": "cache"}}}})",
+                                      "ov.conf");
+  EXPECT_EQ(unlimited.value().cache.effective_operation_timeout_ms(), 5'000);
 }
 
 TEST(OvConf, ErrorsOfInstancesNameTheirKeys) {
