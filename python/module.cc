@@ -65,13 +65,13 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   }
   const bool has_git = sections.contains("git");
   const nlohmann::json git_section = git_path && !has_git ? read_git_section(*git_path) : nlohmann::json();
-  openviking::Options options = value_or_throw_verbatim(openviking::parse_options(path, sections, git_section));
+  openviking::Options options =
+      value_or_throw_verbatim(openviking::parse_options(path, sections, git_section, borrows_locks));
   default_to_own_interpreter(options.config.cache);
   if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
   options.openviking_release = std::move(openviking_release);
-  options.borrows_locks = borrows_locks;
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw_verbatim(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(bound);

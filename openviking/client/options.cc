@@ -29,6 +29,9 @@ using Json = nlohmann::json;
 std::unexpected<ClientError> bad_config(const std::string& text) { return fail_with("RuntimeError", text); }
 std::unexpected<ClientError> bad_cache(const std::string& text) { return bad_config("Invalid cache config: " + text); }
 std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
+std::unexpected<ClientError> bad_lock_provider(const std::string& name) {
+  return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", name));
+}
 
 // Returns the exception and the message that upstream has for this error (tests/python/oracle_calls.json).
 std::unexpected<ClientError> upstream_error(const OvConfError& error, const JsonDocument& conf) {
@@ -42,9 +45,7 @@ std::unexpected<ClientError> upstream_error(const OvConfError& error, const Json
     if (name == "instance" || (value == "cache" && has_ov_instances(conf))) return bad_value(error.message);
     if (name == "lock_expire_secs") return bad_value("pathlock.lock_expire_secs must be finite and >= 1.0");
     if (name != "provider") return bad_value("pathlock.lock_timeout_secs must be a finite non-negative number");
-    if (value != "cache") {
-      return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", value));
-    }
+    if (value != "cache") return bad_lock_provider(value);
     return bad_value(conf.has("cache") ? "cache-backed PathLock requires cache.provider=redis"
                                        : "top-level cache config is required for cache-backed PathLock");
   }
@@ -221,6 +222,9 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   const auto settings = translate_ov_conf(conf, OvScope::module);
   if (!settings) return upstream_error(settings.error(), conf);
   const Config& config = settings->config;
+  if (!options.borrows_locks && !is_own_lock_provider(config.pathlock.provider)) {
+    return bad_lock_provider(config.pathlock.provider);
+  }
   options.warnings.insert(options.warnings.end(), config.warnings.begin(), config.warnings.end());
   options.cache_enabled = settings->files_use_provider;
   options.config.cache = config.cache;
@@ -328,8 +332,10 @@ ClientResult<void> decide_caching(Options& options) {
 
 }  // namespace
 
-ClientResult<Options> parse_options(const std::string& config_path, const Json& config, const Json& git_section) {
+ClientResult<Options> parse_options(const std::string& config_path, const Json& config, const Json& git_section,
+                                    bool borrows_locks) {
   Options options;
+  options.borrows_locks = borrows_locks;
   const bool has_config = config.is_object();
   if ((has_config || !config_path.empty()) && !config.contains("service_name")) {
     return bad_value("service_name is required");

@@ -58,8 +58,9 @@ struct Options {
 // - `config` is the dictionary of sections, or JSON null if the caller passed none.
 // - `git_section` is the section `git` of the file that the argument git_config_path names, or JSON null. It applies
 //   only if `config` has no such section.
+// - `borrows_locks` is that of Options. It allows every name of a lock provider.
 // Errors: ValueError, RuntimeError or TypeError, with upstream's messages.
 ClientResult<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
-                                    const nlohmann::json& git_section);
+                                    const nlohmann::json& git_section, bool borrows_locks = false);
 
 }  // namespace ragfs::openviking

@@ -64,6 +64,11 @@ KeyNames all_provider_sections(const JsonDocument& conf) {
   return has_ov_instances(conf) ? other_keys(conf, "cache.instances", {}) : KeyNames{"cache"};
 }
 
+bool has_unknown_lock_provider(const JsonDocument& conf) {
+  const nlohmann::json& name = conf.at("storage.agfs.pathlock.provider");
+  return name.is_string() && name != "sqlite" && name != "postgres" && !is_own_lock_provider(name.get<std::string>());
+}
+
 // OpenViking keeps `${NAME}` as it is if the variable is not set. The depth of a JsonDocument bounds the recursion.
 void warn_of_unset_variables(const JsonDocument& conf, const std::string& key, const nlohmann::json& value,
                              ParseReport& report) {
@@ -107,7 +112,7 @@ void warn_of_unknown_keys(const JsonDocument& conf, ParseReport& report) {
       conf, agfs + "cachefs",
       {"backend", "instance", "shared_redis_ttl_seconds", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"},
       report);
-  warn_unless_known(conf, agfs + "pathlock", ov_pathlock_keys(), report);
+  if (!has_unknown_lock_provider(conf)) warn_unless_known(conf, agfs + "pathlock", ov_pathlock_keys(), report);
   if (conf.at(agfs + "backend") == "s3") check_s3_keys(conf, agfs + "s3", /*is_backup=*/false, report);
   for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {
     const std::string item = fmt::format("{}backups.items.{}", agfs, i);
@@ -180,7 +185,12 @@ class Translator {
   void read_pathlock(OvScope scope) {
     const std::string section = "storage.agfs.pathlock.";
     PathLockConfig& pathlock = out_.config.pathlock;
-    pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache", "sqlite", "postgres"});
+    // A later OpenViking may have further providers, which a command that only reads does not need.
+    pathlock.provider = values_.text(section + "provider", "filesystem");
+    if (scope == OvScope::command && has_unknown_lock_provider(conf_)) {
+      values_.warn(section + "provider",
+                   "is none of filesystem, memory, cache, sqlite, postgres, so changes will fail");
+    }
     pathlock.refuses_second_writer = pathlock.provider == "memory";
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
@@ -459,6 +469,8 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   }
   return settings;
 }
+
+bool is_own_lock_provider(std::string_view name) { return name == "filesystem" || name == "memory" || name == "cache"; }
 
 std::vector<std::string> ov_pathlock_keys() {
   return {"provider", "lock_expire_secs", "lock_timeout_secs", "instance", "sqlite_path", "postgres_dsn_env"};

@@ -47,6 +47,9 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
 // Returns warnings about storage settings that OpenViking accepts, but that have no effect or are unsafe.
 std::vector<std::string> ov_conf_warnings(const JsonDocument& conf);
 
+// Whether RAGFS can take the locks of this provider. An ov.conf may name others, which only OpenViking's module has.
+bool is_own_lock_provider(std::string_view name);
+
 // Returns the keys of `storage.agfs.pathlock`.
 std::vector<std::string> ov_pathlock_keys();
 

@@ -345,9 +345,8 @@ TEST(OvConf, ErrorsUseOvConfKeyNames) {
             std::string::npos);
   EXPECT_NE(ov_conf_error(R"({"service_name": 7})").find("service_name: 7 is not allowed; a string"),
             std::string::npos);
-  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"pathlock": {"provider": "etcd"}}}})")
-                .find("storage.agfs.pathlock.provider: \"etcd\" is not allowed"),
-            std::string::npos);
+  const auto unknown = parse_config(R"({"storage": {"agfs": {"pathlock": {"provider": "etcd"}}}})", "ov.conf");
+  EXPECT_TRUE(unknown.value().warnings.at(0).contains("storage.agfs.pathlock.provider: is none of filesystem"));
 }
 
 TEST(OvConf, WarnsAboutIgnoredKeys) {

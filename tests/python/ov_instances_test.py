@@ -1,5 +1,6 @@
 """The module and the command with the settings of OpenViking 0.5.3 and later, whose cache providers have names."""
 
+import importlib
 import json
 
 import pytest
@@ -104,6 +105,24 @@ def test_settings_of_other_services_do_not_stop_a_read(deployment, agfs):
         deployment.configure(agfs, cache={"instances": {"default": default}})
         read = deployment.ragfs("cat", "/local/acme/f")
     assert (read.stdout, read.stderr) == ("text", "")
+
+
+def lock_provider_of(_client, conf: str, pathlock: dict, borrows_locks: bool) -> str:
+    extension = importlib.import_module("ragfs_python._native")
+    client = extension.Client(conf, {"service_name": "test", "pathlock": pathlock}, borrows_locks=borrows_locks)
+    client.close()
+    return client._settings()["lock_provider"]
+
+
+@pytest.mark.parametrize("provider", ["sqlite", "postgres", "future"])
+def test_only_borrowed_locks_may_have_another_provider(deployment, capfd, provider):
+    deployment.configure({"pathlock": {"provider": provider, **({"url": "x"} if provider == "future" else {})}})
+    arguments = str(deployment.conf), {"provider": provider}
+    with ModuleProcess("memfs", {}) as process:
+        assert process(lock_provider_of, *arguments, True) == provider
+        with pytest.raises(RuntimeError, match=f"ValueError: unsupported pathlock.provider: {provider}"):
+            process(lock_provider_of, *arguments, False)
+    assert " warn " not in capfd.readouterr().err
 
 
 def test_inline_root_key(deployment):
