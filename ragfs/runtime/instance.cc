@@ -45,11 +45,17 @@ std::unexpected<Error> mount_error(const std::string& subject, const Error& erro
 
 // --- Start-up ---
 
-Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start) {
+Result<std::unique_ptr<Instance>> Instance::open(Config config, MirrorStart mirror_start) {
   // 1. Check the configuration.
   RAGFS_RETURN_IF_ERROR(config.validate());
   // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
   RAGFS_RETURN_IF_ERROR(config.source.empty() ? reject_unused_keys(config) : Result<void>());
+
+  // A command that only reads must work without the passwords of OpenViking's services.
+  Result<void> may_write = check_locks_are_visible(config.pathlock);
+  if (config.is_ov_conf && !config.is_long_running) {
+    if (Result<void> usable = remove_unusable_redis(config); !usable) may_write = std::move(usable);
+  }
 
   // 2. Open the log, the encryption keys and the path locks.
   RAGFS_ASSIGN_OR_RETURN(const auto log, open_log(config));
@@ -59,6 +65,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
+  self.may_write_ = std::move(may_write);
   if (takes_openviking_locks(config)) {
     self.openviking_locks_ = std::make_shared<OpenVikingLocks>(self);
     self.build_top();
@@ -239,8 +246,8 @@ Result<void> Instance::publish(const OpenedMount& mount, const std::optional<Res
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
   if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
   files = with_mirrors(std::move(files), mirrors);
-  if (const Result<void> visible = check_locks_are_visible(config_.pathlock); !visible) {
-    files = with_writer_check(std::move(files), [visible](Deadline /*deadline*/) { return visible; });
+  if (!may_write_) {
+    files = with_writer_check(std::move(files), [refusal = may_write_](Deadline /*deadline*/) { return refusal; });
   } else if (mount.writer_lock != nullptr) {
     files = with_writer_check(std::move(files), std::bind_front(&SoleWriterLock::acquire, mount.writer_lock));
   }
@@ -275,7 +282,7 @@ Result<void> Instance::unmount(PathView path) {
 }
 
 Result<void> Instance::acquire_writer_locks(PathView path, Deadline deadline) const {
-  RAGFS_RETURN_IF_ERROR(check_locks_are_visible(config_.pathlock));
+  RAGFS_RETURN_IF_ERROR(may_write_);
   if (!config_.pathlock.refuses_second_writer) return {};
   for (const auto& lock : mounts_.writer_locks(path)) RAGFS_RETURN_IF_ERROR(lock->acquire(deadline));
   return {};

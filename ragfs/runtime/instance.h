@@ -44,7 +44,7 @@ class Instance {
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
   // Mutations of OpenViking's storage through fs() take OpenViking's locks too; see takes_openviking_locks().
-  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
+  static Result<std::unique_ptr<Instance>> open(Config config, MirrorStart mirror_start = MirrorStart::at_once);
   // Releases all lock sets and calls close().
   ~Instance();
   Instance(const Instance&) = delete;
@@ -170,6 +170,7 @@ class Instance {
   std::atomic<CacheManager*> cache_{nullptr};
   std::atomic<bool> caching_{false};
   std::atomic<bool> closed_{false};
+  Result<void> may_write_;  // if open() has set an error, every mutation fails with it
   MirrorStart mirror_start_ = MirrorStart::at_once;
   std::shared_ptr<UpstreamCache> upstream_cache_;  // constant after the first mount
   MountManager mounts_;

@@ -7,7 +7,9 @@ import pytest
 
 from harness.command import ragfs, succeeds
 from harness.module_process import ModuleProcess
+from harness.openviking_server import s3_storage
 from harness.redis_server import RedisServer
+from harness.s3_servers import KEY, SECRET
 from harness.support import BUILD, reserved_port
 
 FILE = "/local/acme/buckets/f"
@@ -95,6 +97,7 @@ def test_each_service_uses_its_instance(deployment, redis, capfd, source):
         {"coordination": {"provider": "sqlite", "sqlite_path": "/missing/leader.db"}},
         {"coordination": {"provider": "cache"}, "queuefs": {"backend": "cache"}},
         {"queuefs": {"backend": "cache", "instance": "missing"}},
+        {"pathlock": {"provider": "cache"}},
     ],
     ids=json.dumps,
 )
@@ -105,6 +108,28 @@ def test_settings_of_other_services_do_not_stop_a_read(deployment, agfs):
         deployment.configure(agfs, cache={"instances": {"default": default}})
         read = deployment.ragfs("cat", "/local/acme/f")
     assert (read.stdout, read.stderr) == ("text", "")
+
+
+@pytest.mark.parametrize("provider, reason", [("cache", "UNSET_PASSWORD is not set"), ("future", "locks in future")])
+def test_a_command_that_cannot_take_the_locks_only_reads(deployment, redis, provider, reason):
+    (deployment.folder / "viking/acme/f").write_text("text")
+    instances = {"default": instance(redis.url), "state": instance(redis.url, password_env="UNSET_PASSWORD")}
+    agfs = {"cachefs": {"backend": "cache"}, "pathlock": {"provider": provider, "instance": "state"}}
+    deployment.configure(agfs, cache={"instances": instances})
+    for command in ("write", "rm"):
+        refused = deployment.ragfs(command, "/local/acme/f", code=None)
+        assert refused.returncode != 0 and reason in refused.stderr
+    assert deployment.ragfs("cat", "/local/acme/f").stdout == "text"
+
+
+@pytest.mark.integration
+def test_a_read_of_s3_needs_no_password_for_the_log(deployment, minio, redis):
+    agfs = s3_storage(minio, KEY, SECRET)["agfs"] | {"queuefs": {"backend": "cache"}}
+    deployment.configure(agfs, cache={"instances": {"default": instance(redis.url, password_env="SOME_PASSWORD")}})
+    deployment.ragfs("write", "/local/f", stdin="text", env={"SOME_PASSWORD": ""})
+    assert "SOME_PASSWORD is not set" in deployment.ragfs("write", "/local/f", code=CONFIG_ERROR).stderr
+    assert deployment.ragfs("cat", "/local/f").stdout == "text"
+    assert "SOME_PASSWORD is not set" in deployment.ragfs("doctor", code=None, env={"PATH": "/nonexistent"}).stdout
 
 
 def lock_provider_of(_client, conf: str, pathlock: dict, borrows_locks: bool) -> str:

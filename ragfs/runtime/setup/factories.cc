@@ -18,6 +18,7 @@
 #include "ragfs/backends/s3/s3_backend.h"
 #include "ragfs/backends/serverinfo/server_info_backend.h"
 #include "ragfs/backends/sql/sql_backend.h"
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/result_macros.h"
@@ -296,6 +297,23 @@ Result<std::shared_ptr<redis::RedisClient>> open_lock_redis_client(const Config&
   CacheConfig settings;
   settings.redis = config.pathlock.redis.value_or(config.cache.redis);
   return open_shared_redis_client(settings);
+}
+
+Result<void> remove_unusable_redis(Config& config) {
+  const auto check = [](const RedisSection& server) {
+    CacheConfig settings;
+    settings.redis = server;
+    return drop_value(redis_config(settings));
+  };
+  Result<void> usable;
+  if (config.pathlock.provider == "cache") usable = check(config.pathlock.redis.value_or(config.cache.redis));
+  if (usable && !config.cache.coordination.redis.endpoints.empty()) usable = check(config.cache.coordination.redis);
+  if (usable) return usable;
+  config.pathlock.provider = "memory";
+  config.cache.coordination.redis.endpoints.clear();
+  // A cache needs the invalidation log that the other processes use.
+  if (config.cache.coordination_redis() == nullptr) config.cache.enabled = false;
+  return usable;
 }
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {

@@ -72,6 +72,10 @@ Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const Cache
 // The same for the server of the lock provider `cache`.
 Result<std::shared_ptr<redis::RedisClient>> open_lock_redis_client(const Config& config);
 
+// Checks the settings of the Redis servers for the locks and the invalidation log, such as their password variables.
+// After an error, `config` no longer names those servers, and is then safe only for reading.
+Result<void> remove_unusable_redis(Config& config);
+
 // Selects the LockStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
 // uses the mount table `table` and `shared_backends`, which has, at the same paths, the backends of the mounts that
 // other processes can reach.

@@ -1,5 +1,7 @@
 #include "ragfs/runtime/setup/lock_advice.h"
 
+#include "ragfs/config/ov_conf.h"
+
 #include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
@@ -18,7 +20,7 @@ std::optional<LockAdvice> lock_provider_advice(const Config& config, const Stora
 }
 
 Result<void> check_locks_are_visible(const PathLockConfig& pathlock) {
-  if (pathlock.provider != "sqlite" && pathlock.provider != "postgres") return {};
+  if (is_own_lock_provider(pathlock.provider)) return {};
   return fail(ErrorCode::read_only,
               "OpenViking keeps its path locks in " + pathlock.provider +
                   ", where this program cannot see them. Make the change through OpenViking, or stop the server and "
