@@ -133,6 +133,13 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
     auto parent = inner_->stat(ctx, request.path.parent());
     if (!parent && parent.error().code != ErrorCode::not_found) return std::unexpected(std::move(parent.error()));
   }
+  const ForeignTree own{.locks = locks_};
+  const ForeignTree& holder = tree != nullptr ? *tree : own;
+  for (const PathLockRequest& request : requests) {
+    RAGFS_ASSIGN_OR_RETURN(const Path locked_as, holder.translate(request.path));
+    const bool is_subtree = request.kind == PathLockKind::subtree;
+    RAGFS_RETURN_IF_ERROR(holder.locks->file_store()->check_right_to_release(ctx, locked_as, is_subtree));
+  }
   Result<PathLocks::Guard> guard = tree != nullptr ? tree->hold(requests, timeout_ms_, make_parents)
                                                    : locks_->hold(requests, timeout_ms_, make_parents);
   if (guard || guard.error().code != ErrorCode::not_found) return guard;

@@ -18,7 +18,7 @@ from harness.deployed import errors, server
 from harness.git_checks import MAIN, scenario
 from harness.levels import full
 from harness.s3_deployed import MEMORY_LOCKS, cli, module_calls, objects_below, send, session, use_keys
-from harness.s3_proxy import endpoint
+from harness.s3_proxy import NO_SUCH_KEY, endpoint
 from harness.support import installed_tool, run, wait_until
 
 pytestmark = pytest.mark.integration
@@ -198,7 +198,7 @@ def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
 
     def store(request):
         used.append(key_of(request))
-        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
 
     issuer = Issuer(tmp_path, keys_named)
     with endpoint(issuer) as url, endpoint(store) as store_url:
@@ -223,7 +223,7 @@ def test_credential_process_needs_no_memfd(tmp_path, error):
 
     def store(request):
         used.append(key_of(request))
-        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
 
     issuer = Issuer(tmp_path, keys_named)
     with endpoint(store) as url:
@@ -235,6 +235,24 @@ def test_credential_process_needs_no_memfd(tmp_path, error):
             restrictions=[f"memfd_create={error}"],
         )
     assert set(used) == {"process"}
+
+
+@pytest.mark.parametrize("failures", [1, 99])
+@pytest.mark.parametrize("code", ["InvalidIdentityToken", "IDPCommunicationError"])
+def test_a_passing_refusal_of_sts_does_not_prevent_the_start(tmp_path, code, failures):
+    issuer, refusals = Issuer(tmp_path, keys_named), iter(range(failures))
+
+    def sts(request):
+        if next(refusals, None) is None:
+            return issuer(request)
+        return 400, {}, f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode()
+
+    def store(request):
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
+
+    with endpoint(sts) as url, endpoint(store) as store_url:
+        result = try_ragfs(*cli(tmp_path, store_url, "p"), "ls", "/local", env=issuer.environments(url)["web"])
+    assert (result.returncode == 0, code in result.stderr) == (failures == 1, failures > 1), result.stderr
 
 
 def test_long_output_of_credential_process_is_an_error(tmp_path):
@@ -283,7 +301,7 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
         used.append(key_of(request))
         if time.time() > expiry[used[-1]] + 1:  # a request may be signed just before the expiry
             late.append(request)
-        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
 
     def process_output(_request):
         keys = issue("process")
@@ -323,7 +341,7 @@ def test_a_process_slower_than_every_request_renews_credentials(tmp_path):
 
     def store(request):
         used.append(key_of(request))
-        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
 
     issuer = Issuer(tmp_path, keys_named)
     first = issuer.file(json.dumps({"Version": 1, **keys_named("first", 4)}))
@@ -352,7 +370,7 @@ def test_revoked_credentials_are_replaced_before_they_expire(tmp_path):
     def store(request):
         if key_of(request) == "revoked":
             return 400, {}, b"<Error><Code>ExpiredToken</Code></Error>"
-        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+        return (200, {}, EMPTY_LISTING) if request.query else NO_SUCH_KEY
 
     issuer = Issuer(tmp_path, lambda _: keys_named(next(names)))
     with endpoint(issuer) as url, endpoint(store) as store_url:

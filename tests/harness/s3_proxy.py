@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 NOT_IMPLEMENTED = (501, {}, b"<Error><Code>NotImplemented</Code></Error>")
 DENIED = (403, {}, b"<Error><Code>AccessDenied</Code></Error>")
+NO_SUCH_KEY = (404, {"content-type": "application/xml"}, b"<Error><Code>NoSuchKey</Code></Error>")
 
 
 @dataclass

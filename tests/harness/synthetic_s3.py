@@ -62,7 +62,7 @@ def http_time(time_s: float) -> str:
 
 
 def error(status: int, code: str) -> tuple[int, str, bytes]:
-    return status, "", f"<Error><Code>{code}</Code></Error>".encode()
+    return status, "Content-Type: application/xml\r\n", f"<Error><Code>{code}</Code></Error>".encode()
 
 
 class Cursor:

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.integration
 
 FILES = {f"acme/r/s{n % 3}/d{n // 9}/f{n}.md": b"text %d" % n for n in range(2500 if FULL else 90)}
 LOCK_FILES = {"pathlock": {"provider": "filesystem"}}
-DENIED = 4  # the exit code
+IO_ERROR = 5  # the exit code
 
 
 class Store(contextlib.ExitStack):
@@ -312,7 +312,7 @@ def test_an_archived_copy_fails_the_restore(store):
         return forward(request)
 
     store.faults = archived
-    output = command([new, backup], "backup", "restore", "/", "--no-trash", code=DENIED)
+    output = command([new, backup], "backup", "restore", "/", "--no-trash", code=IO_ERROR)
     assert name in output and "InvalidObjectState" in output
     store.faults = RandomFaults(0)
     command([new, backup], "backup", "restore", "/", "--no-trash")

@@ -173,6 +173,11 @@ bool S3Backend::may_recreate_on_replace(const Context& ctx) const {
   return !bucket_.endpoint().features.enforces(StoreFeature::existence_condition);
 }
 
+Result<void> S3Backend::check_right_to_remove(const Context& ctx, PathView dir) const {
+  const Result<std::string> prefix = codec_.directory_key(dir);
+  return prefix ? bucket_.check_right_to_delete(ctx, *prefix) : Result<void>();  // the lock reports a bad path
+}
+
 bool S3Backend::have_file_keys(std::span<const PathView> paths) const {
   return std::ranges::all_of(paths, [this](PathView path) { return codec_.has_file_key(path); });
 }

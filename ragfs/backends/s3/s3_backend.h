@@ -79,6 +79,7 @@ class S3Backend final : public Backend, private ObjectLockSupport {
   Result<std::optional<FileKind>> kind_of(const Context& ctx, PathView path) const override;
   bool enforces_removal_condition() const override;
   bool may_recreate_on_replace(const Context& ctx) const override;
+  Result<void> check_right_to_remove(const Context& ctx, PathView dir) const override;
   FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) override;
 
   // Returns `body(call)`, which runs while `requests` are locked. The result has the flags of all its S3 requests, such

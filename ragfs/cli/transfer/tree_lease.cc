@@ -14,6 +14,9 @@ void wait_for_killed_run(const Session& session, Instance& instance) {
 }
 
 TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
+  // Without this lock, each write takes its own, and reports the missing right.
+  const FileLockStore* const files = locks.file_store();
+  if (files != nullptr && !files->check_right_to_release(Context(), dir, /*tree=*/true)) return nullptr;
   LockManager& manager = locks.manager();
   const LockRequest request{std::string(dir.text()), /*tree=*/true, lock_set_file_path(dir.text(), /*is_dir=*/true)};
   const Result<LockManager::Attempted> attempted = manager.try_acquire({request}, /*owner_lock_set=*/"");

@@ -80,12 +80,29 @@ Result<std::string> read_token(const std::string& file) {
   return token;
 }
 
-// Returns ": Code: Message" of an STS error document, or "".
-std::string sts_error_text(const std::string& body) {
+struct FetchFailure {
+  ErrorCode code;  // io if the origin of the credentials is failing, and config if it refuses the request
+  std::string problem;
+  bool is_retried;
+};
+
+FetchFailure failure_of(const HttpResponse& response) {
+  if (response.fault != HttpFault::none) {
+    const bool is_transient = response.fault != HttpFault::permanent && response.fault != HttpFault::unreadable;
+    return {is_transient ? ErrorCode::io : ErrorCode::config, response.problem, is_transient};
+  }
   pugi::xml_document document;
-  document.load_buffer(body.data(), body.size());
+  document.load_buffer(response.body.data(), response.body.size());
   const pugi::xml_node error = document.child("ErrorResponse").child("Error");
-  return error ? fmt::format(": {}: {}", error.child_value("Code"), error.child_value("Message")) : "";
+  const std::string_view code = error.child_value("Code");
+  const bool is_transient = response.status == 408 || response.status == 429 || response.status >= 500 ||
+                            code == "IDPCommunicationError" || code == "RequestLimitExceeded" ||
+                            code.starts_with("Throttling");
+  std::string problem = fmt::format("status {}", response.status);
+  if (error) problem += fmt::format(": {}: {}", code, error.child_value("Message"));
+  // STS also rejects a valid token while it cannot fetch the keys of the identity provider.
+  return {is_transient ? ErrorCode::io : ErrorCode::config, std::move(problem),
+          is_transient || code == "InvalidIdentityToken"};
 }
 
 // Sends the requests of one fetch.
@@ -108,14 +125,10 @@ class CredentialClient {
       HttpResponse& response = done.front().response;
       const bool has_fault = response.fault != HttpFault::none;
       if (!has_fault && response.status == 200) return std::move(response.body);
-      const std::string problem =
-          has_fault ? response.problem : fmt::format("status {}{}", response.status, sts_error_text(response.body));
-      const bool is_transient = has_fault
-                                    ? response.fault != HttpFault::permanent && response.fault != HttpFault::unreadable
-                                    : response.status == 429 || response.status >= 500 ||
-                                          problem.contains("IDPCommunicationError") || problem.contains("Throttling");
-      if (!is_transient) return fail(ErrorCode::config, problem);
-      if (attempt == kFetchAttempts || (has_fault && !retry_faults)) return fail(ErrorCode::io, problem);
+      const FetchFailure failure = failure_of(response);
+      if (!failure.is_retried || attempt == kFetchAttempts || (has_fault && !retry_faults)) {
+        return fail(failure.code, failure.problem);
+      }
       session_.wait(Deadline::earlier(deadline_, Deadline::in_ms(kFetchBackoffMs * attempt)));
     }
   }

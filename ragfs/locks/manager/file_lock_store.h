@@ -67,6 +67,11 @@ class FileLockStore final : public LockStore {
 
   // Whether a lock of `path` gets a lock file.
   bool is_shared(std::string_view path) const { return io_.is_shared(path); }
+  // Checks that a lock file of `path` could be removed again. An object store may allow only its creation, and it would
+  // then block all writers until it expires. Errors: as ObjectLockSupport::check_right_to_remove().
+  Result<void> check_right_to_release(const Context& ctx, PathView path, bool tree) const {
+    return io_.check_right_to_release(ctx, path, tree);
+  }
 
   LockOutcome probe(Requests& requests, const std::string& owner) override;
   // Takes the locks by creating their lock files. Besides the errors of LockStore::acquire(), it returns the backend's

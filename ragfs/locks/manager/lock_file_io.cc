@@ -171,6 +171,14 @@ Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
   return names;
 }
 
+Result<void> LockFileIo::check_right_to_release(const Context& ctx, PathView path, bool tree) const {
+  const auto location = locate(path.text());
+  if (!location || location->object_locks() == nullptr) return {};
+  const PathView within = location->within();
+  return location->object_locks()->check_right_to_remove({.deadline = ctx.deadline, .cancellation = ctx.cancellation},
+                                                         tree || within.is_root() ? within : within.parent());
+}
+
 bool LockFileIo::has_high_latency(std::string_view path) const {
   const auto location = locate(path);
   return location && location->backend->traits().costs.at_least(CallCost::high_latency);

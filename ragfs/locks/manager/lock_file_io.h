@@ -99,6 +99,8 @@ class LockFileIo {
   std::optional<Location> locate(std::string_view path) const;
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
+  // See FileLockStore::check_right_to_release().
+  Result<void> check_right_to_release(const Context& ctx, PathView path, bool tree) const;
   bool has_high_latency(std::string_view path) const;
   // Whether `path` is strictly below the root of a mount whose directories are only key prefixes, as in S3. Only for
   // such a directory is it certain that a successful removal has deleted all lock files inside it.

@@ -21,6 +21,9 @@ class ObjectLockSupport {
   // Whether compare_and_write() may create a file that is removed during the call. May send requests to test the store,
   // and returns true if that test fails.
   virtual bool may_recreate_on_replace(const Context& ctx) const = 0;
+  // Checks that the credentials may remove the files in `dir`. Sends a request until it has succeeded once.
+  // Errors: permission_denied; those of the store.
+  virtual Result<void> check_right_to_remove(const Context& /*ctx*/, PathView /*dir*/) const { return {}; }
   // Like compare_and_remove(), for a caller that already knows that the lock file holds `token`. Where possible, it
   // omits the GET that would compare the file's content before the DELETE.
   virtual FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) = 0;

@@ -139,8 +139,9 @@ class ConditionProbe {
     RAGFS_RETURN_IF_ERROR(response);
     const std::string& body = response->http.body;  // uploads and batches report errors with the status 200
     if (response->status == 412 || body.contains("<Code>PreconditionFailed</Code>")) return Reply::condition_failed;
-    if (response->status == 404) return Reply::key_missing;
-    if (response->is_not_implemented() || response->status == 400) return Reply::unsupported;
+    if (response->proves_absence()) return Reply::key_missing;
+    if (response->is_not_implemented() || response->is_bad_request() || response->status == 404)
+      return Reply::unsupported;
     RAGFS_RETURN_IF_ERROR(checked(response));
     if (body.contains("<Error>")) return Reply::unsupported;
     object_ = if_accepted;
@@ -151,7 +152,7 @@ class ConditionProbe {
     if (std::exchange(object_, wanted) == wanted) return {};
     if (wanted == Object::present) return drop_value(checked(put({})));
     const Result<S3Response> response = send({.method = "DELETE"});
-    if (response && response->status == 404) return {};
+    if (response && response->proves_absence()) return {};
     return drop_value(checked(response));
   }
 

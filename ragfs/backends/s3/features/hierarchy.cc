@@ -22,6 +22,7 @@ bool may_be_versioned(const Bucket& bucket, const Context& ctx) {
   if (!features.is_versioned && features.reveals_versioning == Answer::unknown) {
     const Result<S3Response> response = bucket.send(ctx, {.query = {{"versioning", ""}}});
     if (!response) return true;
+    if (response->is_unproven_absence()) return true;
     const bool lacks_feature = response->status == 404 || response->status == 405 || response->status == 501;
     if (!response->ok() && !lacks_feature && response->status != 403) return true;  // the next call asks again
     const std::string& body = response->http.body;

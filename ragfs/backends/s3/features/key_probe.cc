@@ -116,7 +116,8 @@ Result<ProbeKey> choose_probe_key(RequestGroup& group, std::string_view director
   // The probe gets another key, because a delete marker can hide the keys below it.
   RAGFS_ASSIGN_OR_RETURN(const S3Response deleted,
                          group.run({.method = "DELETE", .key = prefix + random_uuid(), .is_probe = true}));
-  if (deleted.status != 403 && !deleted.is_not_implemented()) return ProbeKey{prefix + random_uuid()};
+  const bool is_refused = deleted.status == 403 || deleted.is_not_implemented() || deleted.is_unproven_absence();
+  if (!is_refused) return ProbeKey{prefix + random_uuid()};
   return ProbeKey{.stem = fmt::format("{}00000000-0000-0000-0000-{:012x}", prefix, hash64(test) >> 16),
                   .is_permanent = true};
 }

@@ -115,6 +115,7 @@ class StoreFeatures {
   // The results of condition_probe.h.
   std::atomic<EtagKind> etag_kind{EtagKind::unknown};
   std::atomic<bool> delete_condition_probed{false};  // probe_delete_condition() is running, or need not run again
+  std::atomic<bool> may_delete{false};               // see Bucket::check_right_to_delete()
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
   std::atomic<int64_t> order_probe_pause_ms{0};  // after the last failure to determine sorts_keys

@@ -241,7 +241,7 @@ Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& c
   keys.push_back(key);
   std::vector<Result<S3Response>> responses = send_checks(bucket_, ctx, keys);
   // The reply to a HEAD has no body, so leave it to the PUT to say why the store rejects a key.
-  const bool is_rejected = responses.back() && responses.back()->status == 400;
+  const bool is_rejected = responses.back() && responses.back()->is_bad_request();
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses.back()));
   keys.pop_back();
   RAGFS_RETURN_IF_ERROR(first_conflict(path, keys, judge_conflicts(bucket_, ctx, keys, std::move(responses))));

@@ -181,6 +181,9 @@ class Bucket {
   // Like remove_many(), but deletes files before markers. Stores backed by a file system only delete the marker of an
   // empty directory.
   Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
+  // Deletes an unused key below the prefix `directory`, unless that has worked before and no DELETE was denied since.
+  // Errors: permission_denied, which names the missing right; those of the request.
+  Result<void> check_right_to_delete(const Context& ctx, std::string_view directory) const;
 
   struct Copy {
     std::string from;

@@ -7,14 +7,18 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <set>
 
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/bucket.h"
 #include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/outcome_checks.h"
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
@@ -99,6 +103,31 @@ S3Request single_put_request(const Bucket& bucket, const Bucket::Put& put) {
   request.check_outcome = write_check(bucket, put.key, put.options, write_ids, [&put] { return md5_hex(put.data); });
   add_conditions(put.options, request);
   return request;
+}
+
+// Whether a rejection of DeleteObjects says that the store would reject every such request.
+bool lacks_batches(const S3Response& response) {
+  const std::string code = response.error ? response.error->code : "";
+  return response.is_not_implemented() || code == "InvalidRequest" || code == "InvalidArgument" ||
+         code == "MalformedXML";
+}
+
+// Removes the keys that a later attempt may delete from `failed_keys`, and returns their objects.
+std::vector<ListedObject> extract_transient_failures(std::span<const ListedObject> objects,
+                                                     std::vector<FailedKey>& failed_keys) {
+  std::set<std::string> transient;
+  for (const FailedKey& failed : failed_keys) {
+    if (is_transient_code(failed.code)) transient.insert(failed.key);
+  }
+  std::vector<ListedObject> retried;
+  std::set<std::string_view> retried_keys;
+  for (const ListedObject& object : objects) {
+    if (!transient.contains(object.key)) continue;
+    retried.push_back(object);
+    retried_keys.insert(object.key);
+  }
+  std::erase_if(failed_keys, [&](const FailedKey& failed) { return retried_keys.contains(failed.key); });
+  return retried;
 }
 
 }  // namespace
@@ -365,13 +394,24 @@ Result<Precondition> Bucket::remove(TrackedCall& call, const std::string& key, c
 
 Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
   RAGFS_RETURN_IF_ERROR(response);
-  // A 404 with some other body is the error page of a proxy.
-  const bool is_missing = response->status == 404 && (response->error || response->http.body.empty());
-  if (response->ok() || is_missing) return {};
-  Error error = error_of(*response, fmt::format("DELETE {}", target), config());
-  // The 404 of a proxy says nothing about the key, so it must not be reported as not_found.
-  if (error.code == ErrorCode::not_found) error.code = ErrorCode::io;
-  return std::unexpected(std::move(error));
+  if (response->ok() || response->proves_absence()) return {};
+  if (response->status == 403) endpoint_->features.may_delete = false;
+  return std::unexpected(error_of(*response, fmt::format("DELETE {}", target), config()));
+}
+
+Result<void> Bucket::check_right_to_delete(const Context& ctx, std::string_view directory) const {
+  if (endpoint_->features.may_delete) return {};
+  const std::string key = fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+  RAGFS_ASSIGN_OR_RETURN(const S3Response response, send(ctx, {.method = "DELETE", .key = key, .is_probe = true}));
+  if (response.status == 403 && (!response.error || response.error->code == "AccessDenied")) {
+    return fail_client_safe(ErrorCode::permission_denied,
+                            "nothing was changed, because its lock file could not be removed afterwards and would "
+                            "block other writers; allow s3:DeleteObject for these credentials",
+                            EACCES);
+  }
+  RAGFS_RETURN_IF_ERROR(check_delete(response, key));
+  endpoint_->features.may_delete = true;
+  return {};
 }
 
 Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
@@ -386,21 +426,26 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
   const auto make_request = [&](size_t i) {
     return S3Request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i], .check_outcome = checks[i]};
   };
+  const auto give_up_batches = [&](bool is_lasting) {
+    // If the batch had ETag conditions, the store may still support batches without them.
+    if (is_lasting && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
+    return fail(ErrorCode::not_supported, "DeleteObjects");
+  };
   return run_requests(
       group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) -> Result<void> {
         // Statuses 400 and 404 also count as a rejection of DeleteObjects: a missing key never fails the whole batch.
-        if (response && (response->is_not_implemented() || response->status == 400 || response->status == 404)) {
-          return fail(ErrorCode::not_supported, "DeleteObjects");
+        if (response && (response->is_not_implemented() || response->is_bad_request() || response->status == 404)) {
+          return give_up_batches(lacks_batches(*response));
         }
         if (Result<void> status = check_delete(response, "(batch)"); !status || response->listed) return status;
         RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed,
                                with_effect(Effect::unknown, parse_deleted(response->http.body)));
         for (const FailedKey& key : failed) {
-          if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
+          if (key.code == "NotImplemented") return give_up_batches(/*is_lasting=*/true);
           if (key.code == "PreconditionFailed") {
             const auto support = support_of(*endpoint_, group, StoreFeature::batch_delete_condition, key.key);
             RAGFS_RETURN_IF_ERROR(with_effect(Effect::unknown, support));
-            if (*support == Support::rejected) return fail(ErrorCode::not_supported, "DeleteObjects");
+            if (*support == Support::rejected) return give_up_batches(/*is_lasting=*/true);
           }
           if (key.code != "NoSuchKey") failed_keys.push_back(key);
         }
@@ -433,11 +478,13 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
                     !endpoint_->features.lacks(StoreFeature::batch_delete);
   Result<void> done = in_batches ? remove_in_batches(group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
-    // If the batch had ETag conditions, the store may still support batches without them.
-    if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
     failed_keys.clear();
     in_batches = false;
     done = remove_individually(group, objects, only_unchanged, failed_keys);
+  } else if (done) {
+    // A request for one key is repeated with a backoff, like any other request.
+    const std::vector<ListedObject> retried = extract_transient_failures(objects, failed_keys);
+    done = with_effect(Effect::unknown, remove_individually(group, retried, only_unchanged, failed_keys));
   }
   const bool is_one_request = objects.size() <= (in_batches ? kMaxDeleteBatchKeys : 1);
   if (!done) return is_one_request ? done : with_effect(Effect::unknown, done);

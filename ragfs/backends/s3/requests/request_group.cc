@@ -291,6 +291,18 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
   if (page->next.empty() || has_passed_key) response = {.status = 404};
 }
 
+Result<S3Response> RequestGroup::explain_head(S3Request head, S3Response response) {
+  constexpr int kMaxUnexplained = 3;  // the object may also appear or vanish between the two requests
+  RAGFS_ASSIGN_OR_RETURN(const S3Response read, run(Bucket::get_request(head.key, /*offset=*/0, /*size=*/1)));
+  if (read.status == response.status) {
+    if (!read.is_bad_request()) response.error = read.error;
+    return response;
+  }
+  if (++head.unexplained_responses < kMaxUnexplained) return run(std::move(head));
+  if (response.status == 400) return response;
+  return std::unexpected(error_of(response, describe_request(head), endpoint_->config));
+}
+
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
 void RequestGroup::retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms) {
   pending.last_error = error;
@@ -321,9 +333,18 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   if (is_small && in_flight_ < kMaxConcurrent) stats.round_trips.add(pending.sent_ns(), now_ns);
 
   S3Response response = interpret(pending, std::move(http));
+  // A proxy sends its own 404 while it has no route to the store. For a HEAD, only explain_head() can tell. A
+  // request that tests for an optional feature is not repeated, because some gateways never pass it on.
+  const S3Request& request = pending.request;
+  const bool is_optional = has_name(request.query, "delete") || has_name(request.query, "versioning") ||
+                           (request.is_probe && request.method == "DELETE");
+  if (response.is_unproven_absence() && request.method != "HEAD" && !is_optional) {
+    return retry_or_fail(pending, AttemptEnd::not_started,
+                         error_of(response, describe_request(request), endpoint_->config), /*min_delay_ms=*/0);
+  }
   track_response(pending, response);
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
-  if (response.status == 401 || response.status == 403) ++stats.denied;
+  if ((response.status == 401 || response.status == 403) && !is_archived(response)) ++stats.denied;
   if (rejects_credentials(response) || denies_access(response)) endpoint_->outage.on_refused();
   if (fall_back(pending, response) || correct_auth(pending, response)) {
     return pending.on_retry(AttemptEnd::not_started, /*due_ns=*/0);  // the cause is removed, so it needs no backoff
@@ -502,6 +523,9 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   if (result) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_wrong, is_wrong_refusal(*endpoint_, *this, request, *result));
     if (is_wrong && adapt_request(endpoint_->features, request)) return run(std::move(request));
+  }
+  if (result && request.method == "HEAD" && (result->status == 400 || result->is_unproven_absence())) {
+    return explain_head(std::move(request), *std::move(result));
   }
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
   if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);

@@ -12,6 +12,8 @@
 //
 // RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
 // an optional part that the store does not implement, and resolves a denied GET or HEAD with a listing.
+// A caller gets the status 404 for a key or a listing only if the store itself has sent it, and not a proxy. The
+// exceptions are DeleteObjects, GetBucketVersioning and the DELETE of a probe; see S3Response::is_unproven_absence().
 // Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
 #pragma once
 
@@ -101,6 +103,7 @@ struct S3Request {
   bool is_probe = false;            // tests the store, so it starts no other probe and keeps its condition as it is
   // Its condition can never become true again, so an earlier attempt is harmless once a later one has been answered.
   bool is_repeatable = false;
+  int unexplained_responses = 0;  // of a HEAD; see RequestGroup::explain_head()
 };
 
 struct S3Response {
@@ -115,6 +118,11 @@ struct S3Response {
   bool ok() const { return status >= 200 && status < 300; }
   // The store, or a proxy in front of it, does not implement the request or one of its headers.
   bool is_not_implemented() const;
+  // The status is 400, and the error code does not blame the credentials or the region.
+  bool is_bad_request() const;
+  bool proves_absence() const { return status == 404 && !is_unproven_absence(); }
+  // The status is 404, but nothing shows that the store has sent it to report a missing key, upload or bucket.
+  bool is_unproven_absence() const;
   // For a copy. A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored no bytes.
   bool is_unsupported_copy() const { return is_not_implemented() || (ok() && http.body.empty()); }
   // The key is missing, but the store has older versions of it.
@@ -125,6 +133,10 @@ struct S3Response {
 
 // Whether a later attempt may succeed.
 bool is_transient(int status, const std::optional<S3Error>& error);
+// Whether the error code of one key in the response to DeleteObjects says that a later attempt may succeed.
+bool is_transient_code(std::string_view code);
+// Whether the error code says that the object is in an archive, such as Glacier, and must be restored first.
+bool is_archived(const S3Response& response);
 // Whether the error code says that the session token was rejected.
 bool is_token_error(std::string_view code);
 // Whether a response with a status of 2xx has what the store sends after it has changed objects. A proxy may send such
@@ -196,6 +208,9 @@ class RequestGroup {
   bool fall_back(PendingRequest& pending, const S3Response& response);
   // Replaces the response to a denied GET or HEAD if a listing of `key` gives the answer.
   void resolve_denial(const std::string& key, bool is_head, S3Response& response);
+  // For a HEAD with the status 400 or an unproven 404, which has no body to give its reason. Sends a GET of one byte,
+  // and repeats the HEAD if that GET has another status.
+  Result<S3Response> explain_head(S3Request head, S3Response response);
   void retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms);
   // The result of a request at the deadline or after an interrupt.
   Error abandonment_error(const PendingRequest& pending) const;

@@ -1,6 +1,8 @@
 // The meaning of a single response: whether it proves success, whether a retry can help, and its error.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <array>
 #include <cerrno>
 
 #include "ragfs/backends/s3/requests/endpoint_advice.h"
@@ -52,6 +54,11 @@ std::optional<ErrorDiagnosis> diagnose_address(const S3Response& response, std::
 std::optional<ErrorDiagnosis> diagnose_setup(const S3Response& response, std::string_view code,
                                              const S3Config& config) {
   const int status = response.status;
+  // The errno shows that one object is at fault, and not the store.
+  if (is_archived(response)) {
+    return ErrorDiagnosis{ErrorCode::io,
+                          "the object is archived; restore it, for example with `aws s3api restore-object`", ENODATA};
+  }
   if (code == "NoSuchBucket") {
     return ErrorDiagnosis{ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket)};
   }
@@ -84,6 +91,9 @@ std::optional<ErrorDiagnosis> diagnose_setup(const S3Response& response, std::st
 
 // Classifies all other errors.
 ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view code, std::string_view operation) {
+  if (response.is_unproven_absence()) {
+    return {ErrorCode::io, "this is not the store's reply for a missing object; check the endpoint and its proxies"};
+  }
   if (response.status == 404) return {ErrorCode::not_found};
   if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName") {
     return {ErrorCode::invalid_path};
@@ -95,7 +105,27 @@ ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view cod
   return {ErrorCode::io};
 }
 
+// The response to a HEAD has no error document, but a store sends that document's type, or an ID of the request. The
+// header x-request-id does not count, because proxies add it.
+bool has_headers_of_store(const HttpResponse& http) {
+  constexpr std::array kIdHeaders = {"x-amz-request-id", "x-amzn-requestid", "x-oss-request-id", "x-cos-request-id",
+                                     "x-tos-request-id"};
+  const std::string_view type = http.header("content-type");
+  return type.starts_with("application/xml") || type.starts_with("text/xml") ||
+         std::ranges::any_of(kIdHeaders, [&](const char* name) { return !http.header(name).empty(); });
+}
+
 }  // namespace
+
+bool S3Response::is_bad_request() const {
+  return status == 400 && !(error && (is_token_error(error->code) || error->code == "AuthorizationHeaderMalformed"));
+}
+
+bool S3Response::is_unproven_absence() const {
+  if (status != 404 || http.status != 404) return false;  // they differ if another request has proved the absence
+  if (error) return !error->code.starts_with("NoSuch");
+  return !http.body.empty() || !has_headers_of_store(http);
+}
 
 bool S3Response::is_not_implemented() const {
   const std::string_view code = error ? std::string_view(error->code) : "";
@@ -108,6 +138,17 @@ bool is_transient(int status, const std::optional<S3Error>& error) {
   // Concurrent conditional writes (409), or a request body that was sent too slowly (400).
   return error->code == "ConditionalRequestConflict" || error->code == "OperationAborted" ||
          error->code == "RequestTimeout";
+}
+
+bool is_transient_code(std::string_view code) {
+  return code == "InternalError" || code == "ServiceUnavailable" || code.starts_with("SlowDown") ||
+         is_transient(/*status=*/200, S3Error{.code = std::string(code)});
+}
+
+// The second code is that of a copy.
+bool is_archived(const S3Response& response) {
+  return response.error &&
+         (response.error->code == "InvalidObjectState" || response.error->code == "ObjectNotInActiveTierError");
 }
 
 // InvalidTokenId is MinIO's code.

@@ -1,0 +1,175 @@
+"""Replies that say less than they seem to: the 404 of a proxy, and the errors that AWS documents."""
+
+import base64
+import dataclasses
+import hashlib
+import json
+import re
+
+import pytest
+
+from harness.command import PERMISSION, ragfs, succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.s3_deployed import allow, cli, module_calls, objects_below, put_objects, send, session, use_keys
+from harness.s3_faults import error_reply
+from harness.s3_proxy import endpoint
+from harness.server import Server
+from harness.shared_minio import minio as minio
+
+pytestmark = pytest.mark.integration
+
+PAGES = {
+    "text": (404, {"content-type": "text/plain", "x-request-id": "1"}, b"404 page not found\n"),
+    "empty": (404, {}, b""),
+    "xml": (404, {}, b"<Error><Code>RouteNotFound</Code></Error>"),
+}
+FILES = {"p/d/a": "old", "p/d/b": "old", "p/d/c": "old"}
+
+
+class Store:
+    """MinIO behind a proxy that gives its own reply to some requests."""
+
+    def __init__(self, minio: str):
+        self.minio, self.requests = minio, []
+        self.answer(lambda _: False, None)
+
+    def answer(self, matches, reply, times=10**6):
+        self._matches, self._reply, self._turns, self.answered = matches, reply, iter(range(times)), 0
+
+    def __call__(self, request):
+        self.requests.append(request)
+        if not self._matches(request) or next(self._turns, None) is None:
+            return send(self.minio, request)
+        self.answered += 1
+        return self._reply(request) if callable(self._reply) else self._reply
+
+    def batches(self) -> int:
+        return sum("delete" in request.query for request in self.requests)
+
+
+@pytest.fixture
+def store(minio, monkeypatch):
+    use_keys(monkeypatch)
+    put_objects(minio, FILES)
+    store = Store(minio)
+    with endpoint(store) as store.url:
+        yield store
+
+
+def on(method: str, ending: str = "/d/a"):
+    return lambda request: request.method == method and request.path.endswith(ending)
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_the_404_of_a_proxy_proves_no_absence(store, tmp_path, page):
+    options = cli(tmp_path, store.url, "p", attempts=2)
+    for matches, command in (
+        (on("GET"), "cat /local/d/a"),
+        (on("GET"), "write --append /local/d/a +"),
+        (on("HEAD"), "--bypass-cache stat /local/d/a"),
+        (on("DELETE"), "rm -f /local/d/a"),
+        (on("PUT", "/d/copy"), "cp /local/d/a /local/d/copy"),
+        (lambda request: request.query.get("prefix") == "p/d/", "rm -r -f /local/d"),
+    ):
+        store.answer(matches, PAGES[page])
+        result = ragfs(*options, *command.split(), code=5)
+        assert "check the endpoint and its proxies" in result.stderr, command
+    assert objects_below(store.minio, "") == FILES
+
+
+def test_one_404_of_a_proxy_loses_nothing(store, tmp_path):
+    store.answer(on("GET"), PAGES["text"], times=1)
+    results, _ = module_calls(store.url, "p", [["read", "/local/d/a"]])
+    assert (results[1], store.answered) == ("old", 1)
+    options = [*cli(tmp_path, store.url, "p"), "--bypass-cache"]
+    for method, command in (("HEAD", "stat /local/d/a"), ("GET", "write --append /local/d/a +")):
+        store.answer(on(method), PAGES["text"], times=1)
+        succeeds(*options, *command.split())
+        assert store.answered == 1
+    assert objects_below(store.minio, "p/d/")["a"] == "old+"
+
+
+def test_the_404_of_a_proxy_hides_no_lock(store, tmp_path):
+    options = cli(tmp_path, store.url, "p", "filesystem", attempts=2)
+    store.answer(on("GET", "/d/.path.ovlock"), PAGES["text"])
+    assert "proxies" in ragfs(*options, "write", "/local/d/a", "new", code=5).stderr
+    assert objects_below(store.minio, "") == FILES
+
+
+def test_a_store_whose_404_has_no_headers_still_has_missing_files(store, tmp_path):
+    store.answer(on("HEAD", "/d/none"), PAGES["empty"])
+    assert "not found" in ragfs(*cli(tmp_path, store.url, "p"), "stat", "/local/d/none", code=1).stderr
+    assert store.answered == 1
+
+
+@pytest.mark.parametrize("code", ["InternalError", "SlowDown"])
+@pytest.mark.parametrize("command", ["rm -r /local/d", "mv /local/d /local/e"])
+def test_a_key_that_a_batch_has_not_deleted_is_retried(store, tmp_path, code, command):
+    def fail_one_key(request):
+        body = re.sub(rb"<Object><Key>p/d/b</Key>.*?</Object>", b"", request.body)
+        assert send(store.minio, dataclasses.replace(request, body=body, headers=md5_header(body)))[0] == 200
+        return 200, {}, f"<DeleteResult><Error><Key>p/d/b</Key><Code>{code}</Code></Error></DeleteResult>".encode()
+
+    store.answer(lambda request: b"<Key>p/d/b<" in request.body, fail_one_key)
+    succeeds(*cli(tmp_path, store.url, "p"), *command.split())
+    assert store.answered == 1 and not objects_below(store.minio, "p/d/")
+
+
+def md5_header(body: bytes) -> dict:
+    return {"content-md5": base64.b64encode(hashlib.md5(body).digest()).decode()}
+
+
+def test_only_a_missing_feature_ends_the_batches(store):
+    with Server(mounts=[s3_mount(store.url, prefix="p")]) as server:
+        for number, (reply, status, has_batches) in enumerate(
+            (
+                (error_reply(400, "ExpiredToken"), 403, True),
+                (error_reply(400, "IncompleteBody"), 200, True),
+                (PAGES["text"], 200, True),
+                (error_reply(501, "NotImplemented"), 200, False),
+            )
+        ):
+            put_objects(store.minio, {f"p/{tree}{number}/{name}": "" for tree in "xy" for name in "ab"})
+            store.answer(lambda request: "delete" in request.query, reply, times=1)
+            assert server.request("DELETE", f"/api/v1/files?path=/s3/x{number}&recursive=true")[0] == status
+            before = store.batches()
+            server.succeed("DELETE", f"/api/v1/files?path=/s3/y{number}&recursive=true")
+            assert (store.batches() > before, store.answered) == (has_batches, 1), reply
+
+
+def test_an_error_names_its_real_cause(store, tmp_path):
+    options = cli(tmp_path, store.url, "p")
+    store.answer(lambda request: request.path.endswith("/d/a"), error_reply(400, "ExpiredToken"))
+    for command in ("stat /local/d/a", "rm /local/d/a", "cp /local/d/a /local/d/copy"):
+        assert "renew the session token" in ragfs(*options, *command.split(), code=PERMISSION).stderr
+
+    def needs_content(request):
+        return on("GET")(request) or request.headers.get("x-amz-copy-source", "").endswith("/d/a")
+
+    store.answer(needs_content, error_reply(403, "InvalidObjectState"))
+    for command in ("cat /local/d/a", "cp /local/d/a /local/d/copy", "mv /local/d/a /local/d/moved"):
+        errors = ragfs(*options, *command.split(), code=5).stderr
+        assert "the object is archived; restore it" in errors and "credentials" not in errors, errors
+
+
+def test_no_lock_file_is_created_without_the_right_to_delete_it(minio, tmp_path, monkeypatch):
+    files = {"viking/backend_meta.json": "", "viking/default/resources/a.md": "old"}
+    put_objects(minio, files)
+    use_keys(monkeypatch, session(minio, allow("GetObject PutObject", "tree/*"), allow("ListBucket", "tree")))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/b.md").write_text("new")
+    root, with_lock_files = ["--root", "s3://tree/viking"], cli(tmp_path, minio, "viking", "filesystem")
+    for command in (
+        [*root, "write", "/default/resources/a.md", "new"],
+        [*root, "import", tmp_path / "in", "/default/resources"],
+        [*with_lock_files, "write", "/local/default/resources/a.md", "new"],
+        [*with_lock_files, "import", tmp_path / "in", "/local/default/resources/new"],
+    ):
+        assert "allow s3:DeleteObject" in ragfs(*command, code=PERMISSION).stderr
+    with Server.of(*root) as server:
+        status, _, body = server.request("PUT", "/api/v1/files?path=/default/resources/a.md", b"new")
+        assert status == 403 and "s3:DeleteObject" in json.loads(body)["error"]
+    stored = objects_below(minio, "")
+    assert {key: text for key, text in stored.items() if ".ragfs-s3-" not in key and key[-1] != "/"} == files
+    assert try_ragfs("--root", "s3://tree/other", "write", "/a.md", "needs no lock file").returncode == 0
