@@ -11,7 +11,6 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/encryption/gated_file_system.h"
-#include "ragfs/encryption/header_check.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/names.h"
@@ -239,6 +238,11 @@ Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, con
       may_block ? keys_->open(accounts, stored.view()) : keys_->try_open(accounts, stored.view(), nullptr);
   if (!content) content.error().message = fmt::format("{}: {}", path.text(), content.error().message);
   return content;
+}
+
+SourceCheck EncryptedFileSystem::source_check(const Context& ctx) const {
+  return {*inner_, bypassing_cache(ctx),
+          [this, &ctx](PathView path, const Bytes& stored) { return unseal(ctx, path, stored); }};
 }
 
 Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView path,
@@ -493,7 +497,10 @@ Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView
 FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to,
                                                 const VersionCondition& condition) {
   RAGFS_RETURN_IF_ERROR(check_not_guard(from, to));
-  if (uses_same_key(from, to)) return inner_->rename(ctx, from, to, condition);
+  if (uses_same_key(from, to)) {
+    RAGFS_RETURN_IF_ERROR(source_check(ctx).before_move(from, to));
+    return inner_->rename(ctx, from, to, condition);
+  }
   // The accounts differ, or a name is internal. A file must be rewritten unless it is unencrypted under both names.
   RAGFS_ASSIGN_OR_RETURN(const FileInfo info, inner_->stat(bypassing_cache(ctx), from));
   const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
@@ -513,14 +520,15 @@ FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView fro
 
 FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   RAGFS_RETURN_IF_ERROR(check_not_guard(from, to));
-  if (uses_same_key(from, to)) return inner_->replace(ctx, from, to);
-  return FileSystem::replace(ctx, from, to);  // calls rename(), which re-encrypts
+  if (!uses_same_key(from, to)) return FileSystem::replace(ctx, from, to);  // calls rename(), which re-encrypts
+  RAGFS_RETURN_IF_ERROR(source_check(ctx).before_move(from, to));
+  return inner_->replace(ctx, from, to);
 }
 
 Result<WriteResult> EncryptedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   RAGFS_RETURN_IF_ERROR(check_not_guard(to));
   if (!uses_same_key(from, to)) return FileSystem::copy(ctx, from, to);
-  RAGFS_RETURN_IF_ERROR(check_copy_source(*inner_, ctx, from));
+  RAGFS_RETURN_IF_ERROR(source_check(ctx).before_copy(from));
   return plaintext_copy_result(inner_->copy(ctx, from, to));
 }
 
@@ -530,7 +538,7 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& c
   };
   if (!std::ranges::all_of(items, can_copy_ciphertext)) return FileSystem::copy_many(ctx, items);
   // FileSystem::copy_many() calls copy() for each item, so that only the bad items fail.
-  if (has_bad_copy_source(*inner_, ctx, items)) return FileSystem::copy_many(ctx, items);
+  if (source_check(ctx).fails_for_any(items)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied = inner_->copy_many(ctx, items);
   for (Result<WriteResult>& result : copied) result = plaintext_copy_result(std::move(result));
   return copied;

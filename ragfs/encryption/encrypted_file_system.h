@@ -16,6 +16,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/encryption/header_check.h"
 #include "ragfs/encryption/key_record.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/fs/file_system_wrapper.h"
@@ -107,6 +108,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   Result<std::string> seal(const Context& ctx, PathView path, std::string_view content);
   // `may_block`: read the key file again if no key matches.
   Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored, bool may_block = true) const;
+  SourceCheck source_check(const Context& ctx) const;
   // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
   // file unchanged. Errors: would_block after too many attempts.
   Result<bool> read_modify_write(const Context& ctx, PathView path, const VersionCondition& condition,

@@ -2,15 +2,26 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <atomic>
+#include <vector>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/fs/bulk_work.h"
 
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kHeaderCheckBytes = 512;  // has_erased_header() examines one sector
+// A file is decrypted in memory as a whole, so larger ones are checked one at a time.
+constexpr uint64_t kMaxParallelCheckBytes = 1 << 20;
+
+Result<void> check_stored(const SourceCheck& check, PathView path, const Result<Bytes>& stored) {
+  if (stored) return drop_value(check.unseal(path, *stored));
+  const ErrorCode code = stored.error().code;
+  if (is_absence(code) || code == ErrorCode::is_a_directory || code == ErrorCode::permission_denied) return {};
+  return std::unexpected(stored.error());
+}
 
 }  // namespace
 
@@ -28,24 +39,31 @@ Result<void> check_header(PathView path, std::string_view stored) {
   return {};
 }
 
-Result<void> check_copy_source(FileSystem& storage, const Context& ctx, PathView from) {
-  Context uncached = ctx;
-  uncached.bypass.cache = true;  // as the copy does
-  const Result<Bytes> head = storage.read(uncached, from, 0, kHeaderCheckBytes);
-  if (head) return check_header(from, head->view());
-  const ErrorCode code = head.error().code;
-  if (is_absence(code) || code == ErrorCode::is_a_directory || code == ErrorCode::permission_denied) return {};
-  return std::unexpected(head.error());
+Result<void> SourceCheck::before_copy(PathView from) const {
+  return check_stored(*this, from, storage.read(ctx, from, 0, 0));
 }
 
-bool has_bad_copy_source(FileSystem& storage, const Context& ctx, std::span<const CopyItem> items) {
+bool SourceCheck::fails_for_any(std::span<const CopyItem> items) const {
   const StorageCosts& costs = storage.traits().costs;
   const Concurrency concurrency{.max_steps = costs.at_least(CallCost::high_latency) ? costs.bulk_calls : 1};
   std::atomic<bool> is_found = false;
+  std::vector<const CopyItem*> large(items.size());
   run_in_parallel(ctx, concurrency, items.size(), [&](size_t i) {
-    if (!is_found && !check_copy_source(storage, ctx, items[i].from)) is_found = true;
+    if (is_found) return;
+    const Result<Bytes> head = storage.read(ctx, items[i].from, 0, kMaxParallelCheckBytes);
+    if (head && head->size() == kMaxParallelCheckBytes) {
+      large[i] = &items[i];
+    } else if (!check_stored(*this, items[i].from, head)) {
+      is_found = true;
+    }
   });
-  return is_found;
+  return is_found || std::ranges::any_of(large, [&](const CopyItem* item) { return item && !before_copy(item->from); });
+}
+
+Result<void> SourceCheck::before_move(PathView from, PathView to) const {
+  const Result<FileInfo> target = storage.stat(ctx, to);
+  const bool replaces_nothing = target ? target->is_dir() : is_absence(target.error().code);
+  return replaces_nothing || from == to ? Result<void>() : before_copy(from);
 }
 
 }  // namespace ragfs

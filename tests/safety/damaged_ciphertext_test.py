@@ -1,4 +1,4 @@
-"""An encrypted file that a fault has emptied or zeroed is an error in every interface. Plaintext stays readable."""
+"""An encrypted file that a fault has damaged is an error in every interface. Plaintext stays readable."""
 
 import errno
 
@@ -7,6 +7,7 @@ import pytest
 from harness.command import succeeds, try_ragfs
 from harness.config import agfs_config, local_mount, write_config
 from harness.fuse_mount import Mount
+from harness.roots import make_tree, read_tree
 from harness.server import Server
 from harness.workers import run_python
 
@@ -72,6 +73,33 @@ def test_commands_name_the_damaged_file(options, tmp_path):
     succeeds(*options, "write", "/m/acme/emptied/f", "again", env=KEY)
     assert succeeds(*options, "cat", "/m/acme/emptied/f", env=KEY) == "again"
     succeeds(*options, "rm", "/m/acme/zeroed/f", env=KEY)
+
+
+BEHIND_THE_MAGIC = {
+    "cut_in_header": lambda stored: stored[:50],
+    "cut_behind_header": lambda stored: stored[:200],
+    "last_byte_missing": lambda stored: stored[:-1],
+    "key_changed": lambda stored: stored[:20] + bytes(8) + stored[28:],
+    "end_zeroed": lambda stored: stored[:-600] + bytes(600),
+}
+
+
+@pytest.mark.parametrize("size", [6000, 3 << 19], ids=["small", "large"])
+def test_a_file_that_is_damaged_anywhere_replaces_no_other(options, tmp_path, size):
+    succeeds(*options, "write", "/m/acme/intact", stdin="x" * size, env=KEY)
+    account, stored = tmp_path / "data/acme", (tmp_path / "data/acme/intact").read_bytes()
+    make_tree(account, {f"bad/{name}": damage(stored) for name, damage in BEHIND_THE_MAGIC.items()})
+    make_tree(account, {"bad/fine": stored, **{f"good/{name}": stored for name in BEHIND_THE_MAGIC}})
+    make_tree(tmp_path, {f"out/{name}": b"earlier" for name in BEHIND_THE_MAGIC})
+    lines = [f"{verb} /m/acme/bad/{name} /m/acme/good/{name}" for name in BEHIND_THE_MAGIC for verb in ("cp", "mv")]
+    lines += ["cp -r -T /m/acme/bad /m/acme/good", f"export /m/acme/bad {tmp_path / 'out'}"]
+    errors = try_ragfs(*options, "shell", stdin="\n".join(lines), env=KEY).stderr
+    for name in BEHIND_THE_MAGIC:
+        assert sum(f"/acme/bad/{name}: " in line for line in errors.splitlines()) == 4, errors
+        assert (tmp_path / "out" / name).read_bytes() == b"earlier"
+    assert read_tree(account / "good") == dict.fromkeys([*BEHIND_THE_MAGIC, "fine"], stored)
+    succeeds(*options, "mv", "/m/acme/bad/key_changed", "/m/acme/set_aside", env=KEY)
+    succeeds(*options, "mv", "/m/acme/bad/fine", "/m/acme/intact", env=KEY)
 
 
 def test_the_module_names_the_damaged_file(options, tmp_path):
