@@ -92,8 +92,13 @@ bool holds_key(std::string_view text) {
   return text.contains(": ") || text.contains(":\t") || text.contains(":\n") || text.ends_with(':');
 }
 
-// Records the line on which the value of the most recent document begins, the most recent scalar if it is quoted, and
-// the first scalars that hold a key.
+struct UnknownTag {
+  YAML::Mark start;
+  std::string shown;  // empty if the tag may be a password that lacks its quotes
+};
+
+// Records the line on which the value of the most recent document begins, the most recent scalar if it is quoted, the
+// first scalars that hold a key, and the first tag that has no meaning here.
 class DocumentLines final : public YAML::EventHandler {
  public:
   void OnDocumentStart(const YAML::Mark&) override { line_ = 0; }
@@ -102,6 +107,7 @@ class DocumentLines final : public YAML::EventHandler {
   void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override { record(mark); }
   void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string& text) override {
     record(mark);
+    check_tag(mark, tag, {"str", "int", "float", "bool"}, /*has_value=*/!text.empty());
     quoted_.reset();
     if (tag == "?") return;  // a plain scalar
     quoted_ = QuotedScalar{.start = mark, .holds_key = holds_key(text)};
@@ -109,20 +115,35 @@ class DocumentLines final : public YAML::EventHandler {
     if (!with_key_) with_key_ = mark;
     if (!with_key_and_break_ && text.contains('\n')) with_key_and_break_ = mark;
   }
-  void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
+  void OnSequenceStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t,
+                       YAML::EmitterStyle::value) override {
     record(mark);
+    check_tag(mark, tag, {"seq"});
   }
   void OnSequenceEnd() override {}
-  void OnMapStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
+  void OnMapStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, YAML::EmitterStyle::value) override {
     record(mark);
+    check_tag(mark, tag, {"map"});
   }
   void OnMapEnd() override {}
   int line() const { return line_ == 0 ? 1 : line_; }
   const std::optional<QuotedScalar>& last_quoted() const { return quoted_; }
   const std::optional<YAML::Mark>& first_with_key() const { return with_key_; }
   const std::optional<YAML::Mark>& first_with_key_and_break() const { return with_key_and_break_; }
+  const std::optional<UnknownTag>& first_unknown_tag() const { return unknown_tag_; }
 
  private:
+  // `known` are the standard tags that fit the node. yaml-cpp gives a node without a tag the tag "?" or "!".
+  void check_tag(const YAML::Mark& mark, std::string_view tag, std::initializer_list<std::string_view> known,
+                 bool has_value = true) {
+    constexpr std::string_view kStandard = "tag:yaml.org,2002:";
+    if (unknown_tag_ || tag.empty() || tag == "?" || tag == "!") return;
+    const std::string_view name = tag.starts_with(kStandard) ? tag.substr(kStandard.size()) : "";
+    if (std::ranges::count(known, name) > 0) return;
+    unknown_tag_ = UnknownTag{mark, !has_value     ? ""
+                                    : name.empty() ? fmt::format(" {}", tag)
+                                                   : fmt::format(" !!{}", name)};
+  }
   void record(const YAML::Mark& mark) {
     if (line_ == 0) line_ = mark.line + 1;
   }
@@ -130,6 +151,7 @@ class DocumentLines final : public YAML::EventHandler {
   std::optional<QuotedScalar> quoted_;
   std::optional<YAML::Mark> with_key_;
   std::optional<YAML::Mark> with_key_and_break_;
+  std::optional<UnknownTag> unknown_tag_;
 };
 
 struct YamlScan {
@@ -211,6 +233,11 @@ Result<void> check_yaml_syntax(const std::string& text, std::string_view file) {
   if (scan.has_second_document) {
     return fail(ErrorCode::config,
                 fmt::format("{}:{}: a second document begins; one is expected", file, scan.lines.line()));
+  }
+  if (const std::optional<UnknownTag>& tag = scan.lines.first_unknown_tag(); tag && !scan.error) {
+    return fail(ErrorCode::config,
+                fmt::format("{}:{}:{}: unknown tag{}; write the value itself, and quote a text that starts with !",
+                            file, tag->start.line + 1, tag->start.column + 1, tag->shown));
   }
   if (!scan.error) {
     const std::optional<YAML::Mark>& suspect = scan.lines.first_with_key();

@@ -42,6 +42,21 @@ std::string as_utf16(std::string_view text, bool is_big_endian) {
   return wide;
 }
 
+TEST(ConfigSpellings, AnUnknownTagIsAnError) {
+  for (const char* line :
+       {"namespace: !ENV STAGE", "namespace: !ENV 'STAGE'", "!ENV namespace: a", "namespace: !ENV null",
+        "bypass_globs: !ENV [a]", "bypass_globs: [!ENV a]", "embedded: !ENV {}"}) {
+    expect_outcome(with_cache_line(line), "unknown tag !ENV;");
+  }
+  expect_outcome("!ENV\nlog: {}\n", ":1:1: unknown tag !ENV;");
+  expect_outcome(with_cache_line("namespace: !!binary YQ=="), "unknown tag !!binary;");
+  expect_outcome(with_cache_line("bypass_globs: !!str [a]"), "unknown tag !!str;");
+  expect_outcome(with_cache_line("namespace: !hunter2"), "unknown tag;");  // perhaps a password
+  for (const char* line : {"sdk_concurrency: !!int 3", "bypass_globs: !!seq [a, '!b']", "embedded: !!map {}"}) {
+    EXPECT_FALSE(outcome_of(with_cache_line(line)).contains("unknown tag")) << line;
+  }
+}
+
 TEST(ConfigSpellings, MountsKeepDataInMemoryOnlyOnRequest) {
   expect_outcome(with_mount("type: sqlfs"), "mounts[0].sql.db_path: is missing");
   expect_outcome(with_mount("type: sqlfs, sql: {db_path: ''}"), "mounts[0].sql.db_path: is missing");
