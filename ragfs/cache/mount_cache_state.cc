@@ -49,6 +49,7 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       clock_(clock),
       identity_(backends.attach(identity_of(config, backend), config.use)),
       cacheable_(config.cacheable && !identity_of(config, backend).empty()),
+      may_be_mapped_(config.may_be_mapped),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       is_long_running_(config.is_long_running),
       omits_directory_check_(config.exclusive || config.is_openviking_storage),

@@ -37,7 +37,8 @@ struct MountCacheConfig {
   // root path of a local mount, this is the identity of the new directory.
   std::string identity;
   bool enabled = true;
-  bool cacheable = true;  // false keeps the cache off, even after set_enabled()
+  bool cacheable = true;       // false keeps the cache off, even after set_enabled()
+  bool may_be_mapped = false;  // other programs can write the files through mmap(), which may keep their versions
   IdentityUse use;
   HardLinkCheck::Probes version_probes;  // set for a local directory whose entries can be older than one second
   // An entry is revalidated when it is older than this; 0 = never.
@@ -153,6 +154,8 @@ class MountCacheState {
   // `subtree` means the record in KnownDirectories that `path` is a directory.
   void check_later(PathView path, ObjectKind kind) const;
 
+  bool may_be_mapped() const { return may_be_mapped_; }
+
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
   void track_read(PathView path, ObjectKind kind) {  // samples the read, to find the most frequently read paths
@@ -177,6 +180,7 @@ class MountCacheState {
   const CacheClock& clock_;
   const std::shared_ptr<BackendCacheState> identity_;
   const bool cacheable_;
+  const bool may_be_mapped_;
   const bool tracks_hot_keys_;
   const bool is_long_running_;
   const bool omits_directory_check_;

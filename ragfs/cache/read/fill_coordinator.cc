@@ -387,7 +387,15 @@ Result<Bytes> FillCoordinator::read_for_search(const Context& ctx, MountCacheSta
 bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
                             uint64_t version_hash, ReadStart fill, ObjectKind source) {
   const EnvelopeInfo& info = entry.envelope.info;
-  const bool same = version_hash == hash64(info.version);
+  bool same = version_hash == hash64(info.version);
+  // A write to a mapped page that is already dirty changes no time of the file. Only a comparison of the content can
+  // therefore make such an entry younger.
+  if (same && mount.may_be_mapped() && mount.ages().is_recent(info.filled_at_ns)) {
+    fill.time_ns = info.filled_at_ns;
+  } else if (same && mount.may_be_mapped()) {
+    const Result<Bytes> content = mount.backend().read(ctx, target.path, 0, info.size + 1);
+    same = content && content->view() == entry.envelope.payload;
+  }
   RAGFS_PAUSE_POINT("revalidate.version_read");
   if (!same || (is_racy(info) && !mount.backend().proves_content(info.version, entry.envelope.payload))) {
     counters_.add(CacheCounter::revalidate_failed);

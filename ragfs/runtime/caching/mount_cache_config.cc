@@ -80,11 +80,13 @@ MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config&
   config.mount_path = path.text();
   config.enabled = enables_cache(settings.cache) && mount.config.cache && !traits.identity.empty();
   config.cacheable = services.local_root == nullptr || services.local_root->is_local();
+  config.may_be_mapped = services.local_root != nullptr;
   config.use = {.shared = settings.cache.shared && !traits.process_local, .process_local = traits.process_local};
   config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
   if (services.local_root != nullptr && !settings.is_long_running) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   } else if (services.local_root != nullptr) {
+    config.revalidate_ms -= local_page_lifetime_ms(config.revalidate_ms);
     // The backend owns the root, and outlives the cache that is in front of it.
     config.version_probes = version_probes(*services.local_root);
     // A cache disk or a server is no faster than the local directory, so only the memory may get the files of a grep.

@@ -13,6 +13,10 @@
 
 namespace ragfs {
 
+// The kernel caches the pages of a FUSE mount in front of our entries, so the two ages add up. In a local directory,
+// the pages get this part of revalidate_ms, and the entries get the rest.
+constexpr int64_t local_page_lifetime_ms(int64_t revalidate_ms) { return revalidate_ms / 10; }
+
 // The result keeps the backend of `mount` and `log` alive, and its callbacks write their warnings to `log`.
 MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log);
