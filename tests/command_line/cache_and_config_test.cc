@@ -104,7 +104,10 @@ TEST_F(CacheCommands, VerifyComparesCacheWithBackend) {
 
 TEST_F(CacheCommands, PurgeErasesTheObjectsOfOneAccount) {
   EXPECT_TRUE(contains(shell("cat /d/f.md\ncache purge --account d\n").out, "1 object of d erased"));
-  EXPECT_TRUE(contains(shell("cat /d/f.md\ncache purge --account other\n").out, "0 objects of other erased"));
+  EXPECT_TRUE(contains(shell("cache purge --account d\n").out, "0 objects of d erased"));
+  const Outcome mistyped = shell("cat /d/f.md\ncache purge --account other\n");
+  EXPECT_EQ(mistyped.code, 1);
+  EXPECT_TRUE(contains(mistyped.err, "neither the storage nor the cache has an account \"other\"")) << mistyped.err;
   EXPECT_EQ(stats_after("cat /d/f.md\ncache purge --account d\ncat /d/f.md\n")["hits"], 0);
   EXPECT_EQ(ragfs({"cache", "purge"}).code, 2);
 }

@@ -194,7 +194,7 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
 
 
 def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_path, redis):
-    (tmp_path / "data").mkdir()
+    (tmp_path / "data/a").mkdir(parents=True)
     file = config(
         tmp_path,
         f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",

@@ -20,8 +20,9 @@ constexpr std::array kTreePathNames = {"PATH", "FROM", "TO"};
 constexpr std::array kReadingCommands = {"ls",        "tree",      "stat",        "glob",         "cat",
                                          "grep",      "stats",     "locks",       "doctor",       "cache stats",
                                          "cache top", "disk list", "config show", "config check", "backup verify"};
-// They would create the directory of a mistyped account. `backup restore` may bring back a lost account.
-constexpr std::array kCreatingCommands = {"write", "mkdir", "touch", "cp", "mv", "import"};
+// These report a missing path themselves, except `backup restore`, which may bring back a lost account. Any other
+// command would create the directory of a mistyped account, or succeed without doing anything.
+constexpr std::array kCommandsForAnyAccount = {"ls", "tree", "stat", "cat", "export", "backup restore"};
 
 struct SelectedCommand {
   CLI::App* app = nullptr;
@@ -108,7 +109,7 @@ Result<Path> openviking_mount_of(Session& session, const SelectedCommand& comman
   if (!session.server_url().empty()) return Path::parse(kOpenVikingMountPath);
   RAGFS_ASSIGN_OR_RETURN(const Config config, session.in_shell() ? (*session.instance())->config() : session.load());
   RAGFS_ASSIGN_OR_RETURN(Path mount, find_openviking_mount(config, session.context()));
-  if (std::ranges::count(kCreatingCommands, command.name) > 0) {
+  if (std::ranges::count(kCommandsForAnyAccount, command.name) == 0) {
     RAGFS_RETURN_IF_ERROR(check_viking_account(config, session.context(), mount, session.options().account));
   }
   return mount;

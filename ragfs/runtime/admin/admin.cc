@@ -182,12 +182,30 @@ Result<Json> admin_warm(const AdminCall& call) {
               {"missing", report.missing}, {"skipped", report.skipped},     {"next_token", report.next}};
 }
 
+// Also true if a mount cannot tell, because a purge must work while the storage is down.
+bool may_have_account(const AdminCall& call, std::string_view account) {
+  Context ctx = call.ctx;
+  ctx.bypass.cache = true;
+  ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookupTimeoutMs));
+  return std::ranges::any_of(call.instance.table().mounts(), [&](const Mount& mount) {
+    const Result<Path> path = Path::join(mount.path, account);
+    if (!path || mount.file_system->traits().is_control()) return false;
+    const Result<FileInfo> info = call.instance.table().stat(ctx, *path);
+    return info || !is_absence(info.error().code);
+  });
+}
+
 Result<Json> admin_purge(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto account, call.text("account"));
   if (account.contains('/')) {
     return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
   }
   RAGFS_ASSIGN_OR_RETURN(const auto erased, call.cache().commands().purge(account, call.ctx.deadline));
+  // The purge comes first, because the cache may still hold the files of an account that was removed.
+  if (erased == 0 && !may_have_account(call, account)) {
+    return fail_client_safe(ErrorCode::not_found,
+                            "neither the storage nor the cache has an account \"" + account + "\"; check its name");
+  }
   return Json{{"erased", erased}};
 }
 
