@@ -116,6 +116,8 @@ def browse(browser, server):
 
 
 def search(browser, server):
+    write_files(server.data, {"notes/.env": "ebb", "notes/.gitignore": "built.txt", "notes/built.txt": "flood"})
+    wait_for_file_events(server.process.pid)
     open_path(browser, server, "/local")
     browser.see("#content tr", "docs")
     browser.type("/gauge (n" + ENTER)
@@ -129,6 +131,8 @@ def search(browser, server):
     browser.see("#content td", "docs/guide.md")
     for query, selector, expected in (
         ("q=ab.ut&in=regex", "#content h2", "docs/.abstract.md"),
+        ("q=ebb&in=text", "#content h2", "notes/.env"),
+        ("q=flood&in=text", "#content h2", "notes/built.txt"),
         ("q=*.txt&in=names", "#content td", "notes/log.txt"),
         ("q=ab.ut&in=text", ".empty", "No matches"),
         ("q=(&in=regex", "[role=alert]", "Invalid request"),

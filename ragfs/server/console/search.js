@@ -50,7 +50,7 @@ async function searchNames(path, query, _mode, signal) {
 
 async function searchContents(directory, query, mode, signal) {
   const body = {path: toText(directory), pattern: mode === "regex" ? query : escapeRegex(query), recursive: true,
-    case_insensitive: true, limit: MAX_RESULTS};
+    case_insensitive: true, hidden: true, no_ignore: true, limit: MAX_RESULTS};
   const reply = await api.json("grep", {}, {body, signal});
   const lines = reply.matches.map((match) => match.content);
   const places = mode === "regex" ? await locate(query, lines) : lines.map((line) => placeOfText(body.pattern, line));
