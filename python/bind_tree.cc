@@ -22,6 +22,7 @@
 #include "ragfs/fs/append_or_create.h"
 #include "ragfs/fs/errno_of.h"
 #include "ragfs/fs/file_reader.h"
+#include "ragfs/runtime/tree/index_guard.h"
 #include "ragfs/runtime/tree/tree_choice.h"
 
 namespace ragfs::python {
@@ -54,7 +55,13 @@ int python_errno_of(const Error& error) {
 py::object os_error_object(const Error& error, const py::handle path) {
   const int number = python_errno_of(error);
   const bool is_only_path = error.detail() == name_bytes(py::str(path));
-  const py::object text = python::text_object(is_only_path ? std::strerror(number) : error.text());
+  std::string message = is_only_path ? std::strerror(number) : error.text();
+  if (IndexGuard::is_refusal(error)) {  // it ends with an option of the command, which is a keyword here
+    const size_t option = message.rfind("--");
+    std::replace(message.begin() + static_cast<ptrdiff_t>(option), message.end(), '-', '_');
+    message.erase(option, 2).append("=True");
+  }
+  const py::object text = python::text_object(message);
   return call_python(py::reinterpret_borrow<py::object>(PyExc_OSError), number, text, path);
 }
 
@@ -296,9 +303,20 @@ class BoundTree {
     blocking(name, [&] { return make(context(), path); });
   }
 
-  void remove(const py::str& name, bool recursive) {
+  // `accepted_risk` is the number of an IndexRisk.
+  void remove(const py::str& name, bool recursive, uint8_t accepted_risk) {
     const Path path = tree_path_of(name);
+    blocking(name, [&] { return guard(accepted_risk).check_removal(context(), path, recursive); });
     blocking(name, [&] { return recursive ? fs().remove_all(context(), path) : fs().remove(context(), path); });
+  }
+
+  // The check of a move or a copy of one path. The caller makes it before the first step of a larger change.
+  void check_index(const py::str& source, const py::str& target, bool is_move, uint8_t accepted_risk) {
+    const Path from = tree_path_of(source);
+    const Path to = tree_path_of(target);
+    const IndexGuard index = guard(accepted_risk);
+    blocking(source,
+             [&] { return is_move ? index.check_move(context(), from, to) : index.check_copy(context(), from, to); });
   }
 
   void copy(const py::str& source, const py::str& target) {
@@ -326,6 +344,7 @@ class BoundTree {
 
  private:
   FileSystem& fs() { return instance_->fs(); }
+  IndexGuard guard(uint8_t accepted_risk) { return {*instance_, static_cast<IndexRisk>(accepted_risk)}; }
 
   Context context() const {
     Context ctx;
@@ -412,7 +431,8 @@ void bind_tree(py::module_& module) {
       .def("append", &BoundTree::append, arg("path"), arg("data"))
       .def("touch", &BoundTree::touch, arg("path"))
       .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"))
-      .def("remove", &BoundTree::remove, arg("path"), arg("recursive"))
+      .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
+      .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))
       .def("copy", &BoundTree::copy, arg("source"), arg("target"))
       .def("rename", &BoundTree::rename, arg("source"), arg("target"));
 }

@@ -73,6 +73,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     durability: "sync" (the default), "atomic" or "none".
     timeout: the time limit of each read or change, in seconds; 0 means no limit.
     bypass_cache: read from the backend instead of the cache.
+    accept_stale_index: remove and move files that OpenViking has indexed, although its search then still returns them.
+    accept_lost_acls: also move and copy resources that may have access rules, which their new names lack.
 
     Raises ValueError if the tree cannot be opened with these options.
     """
@@ -94,6 +96,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         durability: Literal["sync", "atomic", "none"] | None = None,
         timeout: float = 0,
         bypass_cache: bool = False,
+        accept_stale_index: bool = False,
+        accept_lost_acls: bool = False,
         **ignored: object,
     ) -> None:
         if unknown := sorted(ignored.keys() - IGNORED_OPTIONS):
@@ -106,7 +110,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
                 raise TypeError("content_revalidate_ms must be an integer")
             if not 0 <= content_revalidate_ms <= 86_400_000:
                 raise ValueError("content_revalidate_ms must be between 0 and 86400000")
+        if not isinstance(accept_stale_index, bool) or not isinstance(accept_lost_acls, bool):
+            raise TypeError("accept_stale_index and accept_lost_acls must be True or False")
         super().__init__(use_listings_cache=False)
+        self._accepted_risk = 2 if accept_lost_acls else int(accept_stale_index)  # an IndexRisk of index_guard.h
         texts = ("" if value is None else str(value) for value in (root, config, cache, cache_dir, cache_size))
         options = (*texts, exclusive, content_revalidate_ms, str(durability or ""), float(timeout or 0), bypass_cache)
         self._tree = _trees.shared_tree(_trees.TreeOptions._make(options))
@@ -350,11 +357,11 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         info = self.info(path)
         if info["type"] != "directory":
             raise os_error(errno.ENOTDIR, info["name"])
-        self._tree.remove(info["name"], False)
+        self._tree.remove(info["name"], False, self._accepted_risk)
 
     def rm_file(self, path: Name) -> None:
         """Removes a file or an empty directory."""
-        self._tree.remove(self._strip_protocol(path), False)
+        self._tree.remove(self._strip_protocol(path), False, self._accepted_risk)
 
     def rm(self, path: Names, recursive: bool = False, maxdepth: int | None = None) -> None:
         if "" in _bulk.as_list(path):
@@ -362,7 +369,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         if recursive and maxdepth is None:
             names = set(self.expand_path(path))
             outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
-            list(_bulk.concurrently(lambda name: self._tree.remove(name, True), outermost))
+            list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), outermost))
             return
         names = set(self.expand_path(path, recursive, maxdepth))
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
@@ -377,6 +384,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     # --- Copies and moves ---
 
     def cp_file(self, path1: Name, path2: Name, **_: object) -> None:
+        self._tree.check_index(self._strip_protocol(path1), self._strip_protocol(path2), False, self._accepted_risk)
         try:
             self._tree.copy(self._strip_protocol(path1), self._strip_protocol(path2))
         except IsADirectoryError:
@@ -414,13 +422,18 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             if not is_contents and source != target and _bulk.is_directory_target(self, targets[0]):
                 target = posixpath.join(target, posixpath.basename(source))
             if not is_contents or not self.exists(target):
-                _refuse_move_into_itself(source, target)
+                self._check_move(source, target)
                 self._move(source, target)
                 return
         moves = _bulk.pairs(self, path1, self, path2, recursive or is_one_name, maxdepth)
         if sources and not moves:
             raise OSError(errno.EISDIR, "only directories match; pass recursive=True and no maxdepth", sources[0])
         self._move_each(moves)
+
+    def _check_move(self, source: str, target: str) -> None:
+        if source in _ancestors(target):
+            raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
+        self._tree.check_index(source, target, True, self._accepted_risk)
 
     def _move(self, source: str, target: str) -> None:
         if not self._tree.rename(source, target):
@@ -434,7 +447,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     def _move_each(self, moves: list[tuple[str, str]]) -> None:
         moves = [(source, target) for source, target in moves if source != target]
         for move in moves:
-            _refuse_move_into_itself(*move)
+            self._check_move(*move)
         if not _bulk.are_independent(moves, same_file_system=True):
             raise ValueError("the move would overwrite one of its own files; move the files in separate calls")
         # A directory whose entries move one by one is merged with its target, and removed when it is empty.
@@ -526,11 +539,6 @@ def _ancestors(path: str) -> Iterator[str]:
     while path != "/":
         path = posixpath.dirname(path)
         yield path
-
-
-def _refuse_move_into_itself(source: str, target: str) -> None:
-    if source in _ancestors(target):
-        raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
 
 
 def _transfer(

@@ -228,6 +228,7 @@ class CommandLine {
     rm->add_option("PATH", rm_.paths, "files or directories to remove")->required();
     rm->add_flag("-r,--recursive", rm_.recursive, "include directories and their contents");
     rm->add_flag("-f,--force", rm_.force, "ignore missing paths; with -r, allow emptying / or a whole mount");
+    add_risk_flag(*rm, IndexRisk::stale, rm_.accepted_risk);
   }
 
   void add_copy_commands() {
@@ -237,6 +238,8 @@ class CommandLine {
                            [this] { return run_mv(session_, mv_); });
     mv->add_option("FROM", mv_.from, "source path")->required();
     mv->add_option("TO", mv_.to, "destination path, or an existing directory")->required();
+    add_risk_flag(*mv, IndexRisk::stale, mv_.accepted_risk);
+    add_risk_flag(*mv, IndexRisk::lost_acls, mv_.accepted_risk);
 
     auto* cp = add_command(app_, "cp", "copy a file, or with -r a whole tree",
                            "examples:\n  ragfs --root . cp /a.md /b.md\n  ragfs --root . cp -r /docs /docs-old",
@@ -246,6 +249,7 @@ class CommandLine {
     cp->add_flag("-r,--recursive", cp_.recursive, "include directories and their contents");
     cp->add_flag("-T,--no-target-directory", cp_.no_target_directory,
                  "copy onto TO instead of into it; repeats an interrupted copy");
+    add_risk_flag(*cp, IndexRisk::lost_acls, cp_.accepted_risk);
   }
 
   ExitCode report_no_server_support(std::string_view command) {
@@ -290,6 +294,8 @@ class CommandLine {
         // An unset shell variable must not start a server without authentication.
         ->check(check_not_empty);
     serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
+    add_risk_flag(*serve, IndexRisk::stale, serve_.accepted_risk);
+    add_risk_flag(*serve, IndexRisk::lost_acls, serve_.accepted_risk);
     serve->add_flag("--insecure", serve_.insecure,
                     "without tokens, admit every user; also allow a non-loopback address without tokens or TLS");
     auto* doctor = add_command(

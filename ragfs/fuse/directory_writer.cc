@@ -82,6 +82,7 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
     if (!info.is_dir()) return refuse(ENOTDIR);
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
   }
+  RAGFS_RETURN_IF_ERROR(tree_.index_guard().check_removal(call_context(), path, /*recursive=*/false));
   RAGFS_RETURN_IF_ERROR(preserve_open_files(path));
   Result<void> removed = retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
                                               [&] { return tree_.fs().remove(call_context(), path); });
@@ -100,6 +101,7 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   if (!tree_.in_same_mount(from, to)) return refuse(EXDEV);
   if (has_unstored_children(to)) return refuse(ENOTEMPTY);
   Result<void> moved = prepare_move(from);
+  if (moved) moved = tree_.index_guard().check_move(call_context(), from, to);
   if (moved) moved = preserve_open_files(to);
   if (moved) {
     moved = retry_unless_applied(tree_.retry_deadline(), tree_.traits(from), [&] { return move_stored(from, to); });

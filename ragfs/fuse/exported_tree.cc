@@ -11,6 +11,7 @@
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/utf8.h"
 #include "ragfs/fuse/errors.h"
+#include "ragfs/runtime/caching/mount_cache_config.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::fuse {
@@ -21,8 +22,28 @@ Context call_context(uint64_t bytes) {
   return {.deadline = Deadline::in_ms(kTimeoutMs + static_cast<int64_t>(bytes / kMinBytesPerMs))};
 }
 
-ExportedTree::ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms)
-    : instance_(instance), loop_(loop), retry_ms_(retry_ms), mounts_(instance.table().mounts()) {}
+ExportedTree::ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms, IndexRisk accepted_risk)
+    : instance_(instance),
+      loop_(loop),
+      retry_ms_(retry_ms),
+      accepted_risk_(accepted_risk),
+      mounts_(instance.table().mounts()) {
+  for (const MountConfig& mount : instance.mount_configs()) {
+    const Result<Path> path = Path::parse(mount.path);
+    if (path && mount.has_local_dir()) page_lifetimes_ms_[*path] = local_page_lifetime_ms(mount.revalidate_ms);
+  }
+}
+
+IndexGuard ExportedTree::index_guard() {
+  loop_.before_blocking();
+  return {instance_, accepted_risk_};
+}
+
+Deadline ExportedTree::pages_expiry(PathView path) const {
+  const Mount* const mount = mount_of(path);
+  const auto found = mount != nullptr ? page_lifetimes_ms_.find(mount->path) : page_lifetimes_ms_.end();
+  return found != page_lifetimes_ms_.end() ? Deadline::in_ms(found->second) : Deadline::never();
+}
 
 FileSystem& ExportedTree::fs() {
   loop_.before_blocking();

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -13,6 +14,7 @@
 #include "ragfs/file_system.h"
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/fuse/request_loop.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs {
 class Instance;
@@ -28,7 +30,7 @@ Context call_context(uint64_t bytes = 0);
 class ExportedTree {
  public:
   // The arguments must outlive the object.
-  ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
+  ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms, IndexRisk accepted_risk);
 
   // The time until which a request that starts now retries transient errors.
   Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
@@ -64,6 +66,11 @@ class ExportedTree {
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
   // Returns an error if `path` can never be created, removed or renamed, such as the root of a mount. Does no I/O.
   Result<void> check_changeable(PathView path) const;
+  // Returns the guard of removals and renames. Its checks may block.
+  IndexGuard index_guard();
+  // The time until which the kernel may keep the pages that it now reads of `path`. That is limited only for a local
+  // directory, where a write through mmap() may keep the file's version.
+  Deadline pages_expiry(PathView path) const;
 
  private:
   const Mount* mount_of(PathView path) const;  // nullptr if `path` is in no mount
@@ -73,7 +80,9 @@ class ExportedTree {
   Instance& instance_;
   RequestLoop& loop_;
   const int64_t retry_ms_;
-  const std::vector<Mount> mounts_;  // sorted by path
+  const IndexRisk accepted_risk_;
+  const std::vector<Mount> mounts_;            // sorted by path
+  std::map<Path, int64_t> page_lifetimes_ms_;  // by the path of a local mount
   const Context hit_context_ = {};
 };
 

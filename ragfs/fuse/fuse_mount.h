@@ -15,6 +15,7 @@
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
 #include "ragfs/runtime/health/health_report.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs {
 class Instance;
@@ -31,6 +32,7 @@ struct MountOptions {
   // `read_only` is set. Several mounts may share it.
   std::string staging_directory;
   bool read_only = false;
+  IndexRisk accepted_risk = IndexRisk::none;
   // Lets other users access the mount. It also makes the kernel check the permission bits (default_permissions).
   bool allow_other = false;
   std::string kernel_options;  // further options for libfuse, separated by commas, such as "noexec,noatime"

@@ -347,7 +347,7 @@ MountParts::MountParts(Instance& instance, MountOptions mount_options)
     : options(std::move(mount_options)),
       uid(options.uid.value_or(::getuid())),
       gid(options.gid.value_or(::getgid())),
-      tree(instance, loop, options.retry_ms),
+      tree(instance, loop, options.retry_ms, options.accepted_risk),
       staging(options.staging_directory, options.directory),
       monitor(*instance.log(), staging),
       reader(tree, nodes, resolver, instance.is_caching()) {}

@@ -8,6 +8,7 @@
 #include "ragfs/fuse/errors.h"
 #include "ragfs/runtime/health/health_report.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::fuse {
 
@@ -70,8 +71,8 @@ void MountMonitor::on_lost_write(PathView path, const Error& error) {
 
 void MountMonitor::on_failed_request(const Error& error) {
   const int number = errno_of(error);
-  const bool is_unclear =
-      number == EIO || number == ENOSPC || number == EBUSY || number == EINVAL || number == EACCES || number == ENOLCK;
+  const bool is_unclear = number == EIO || number == ENOSPC || number == EBUSY || number == EINVAL ||
+                          number == EACCES || number == ENOLCK || IndexGuard::is_refusal(error);
   if (!is_unclear || error.message.empty()) return;
   ++failed_requests_;
   log_.write_rate_limited(LogLevel::warn, "action=request_failed error=" + log_value(error.text()));

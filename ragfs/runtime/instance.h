@@ -63,6 +63,8 @@ class Instance {
   HealthMonitor& health() const { return health_; }
   // Returns locks(), and OpenViking's locks of each storage that a mutation has found.
   std::vector<std::shared_ptr<PathLocks>> all_locks() const;
+  // Returns nullptr unless takes_openviking_locks().
+  OpenVikingLocks* openviking_locks() const { return openviking_locks_.get(); }
   // The Redis client that holds the path locks; nullptr if they are kept elsewhere.
   std::shared_ptr<redis::RedisClient> lock_server() const {
     return config_.pathlock.provider == "cache" ? redis_ : nullptr;

@@ -250,8 +250,9 @@ void HttpServer::Impl::drain_backlog_and_close_acceptor() {
 HttpServer::HttpServer(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 
 Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const ServerConfig& config,
-                                                      std::string version) {
+                                                      std::string version, IndexRisk accepted_risk) {
   auto impl = std::make_unique<Impl>(instance, config, std::move(version));
+  impl->services.accepted_risk = accepted_risk;
   RAGFS_RETURN_IF_ERROR(impl->listen());
   (void)instance.health().check_now(Deadline::never());  // so that the first /ready is true
   instance.health().start(HealthMonitor::Polling::periodic);

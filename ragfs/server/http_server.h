@@ -11,6 +11,7 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::server {
 
@@ -19,7 +20,8 @@ class HttpServer {
   // `instance` must outlive the server. `version` is the program version that the status routes report.
   // Errors: already_exists if the address is in use; config if it cannot be bound, if it is not a loopback address and
   // tokens or TLS are missing, or if a configured file cannot be read.
-  static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version);
+  static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version,
+                                                   IndexRisk accepted_risk = IndexRisk::none);
   // Runs every step of start() that can fail, but accepts no connection. Errors: those of start().
   static Result<void> check(Instance& instance, const ServerConfig& config);
   // Loads the tokens, the certificate and its key, as start() and reload() do. Errors: config.

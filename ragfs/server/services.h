@@ -5,13 +5,16 @@
 #include <atomic>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "ragfs/base/log.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/admin/control_socket.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/tree/index_guard.h"
 #include "ragfs/server/files/handle_table.h"
 #include "ragfs/server/http/http_counters.h"
+#include "ragfs/server/http/socket_owner.h"
 #include "ragfs/server/limits/connection_table.h"
 #include "ragfs/server/limits/memory_budget.h"
 #include "ragfs/server/limits/spool_budget.h"
@@ -45,11 +48,14 @@ struct Services {
         pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)) {}
 
   FileSystem& fs() { return instance.fs(); }
+  IndexGuard index_guard() const { return {instance, accepted_risk}; }
 
   Instance& instance;
   const ServerConfig config;  // as at the start; `live` has the current value of a reloadable setting
   LiveSettings live{config};
   const std::string version;
+  const std::vector<uid_t> admitted_users = own_users();  // if the server has no tokens
+  IndexRisk accepted_risk = IndexRisk::none;              // set before the first request
   // Receives the original message of an error that was redacted in the reply (redaction.h).
   const std::shared_ptr<Log> error_log;
   HttpCounters counters;

@@ -42,8 +42,8 @@ def test_every_path_argument_may_be_a_uri(ov_conf, tmp_path):
     run("write", f"{top}/d/a.md", NOTE)  # a text stays a text
     run("touch", f"{top}/gone")
     run("cp", f"{top}/d/a.md", f"{top}/b.md")
-    run("mv", f"{top}/b.md", f"{top}/e")
-    run("rm", f"{top}/gone")
+    run("mv", "--accept-stale-index", f"{top}/b.md", f"{top}/e")
+    run("rm", "--accept-stale-index", f"{top}/gone")
     run("import", "in", f"{top}/e")
     run("export", f"{top}/e", "out")
     assert read_tree(tmp_path / "out") == read_tree(account / "resources/e")
@@ -80,7 +80,7 @@ def test_a_uri_that_needs_more_context_is_refused(ov_conf, tmp_path):
     assert read_tree(tmp_path / "ours") == before and not (tmp_path / "viking:").exists()
 
 
-def test_a_write_creates_no_account_beside_others(ov_conf, tmp_path):
+def test_a_mistyped_account_is_neither_created_nor_ignored(ov_conf, tmp_path):
     make_tree(tmp_path, {"in/f": b"new", "ours/viking/_system": None})
     before = read_tree(tmp_path / "ours")
     for arguments in (
@@ -88,6 +88,10 @@ def test_a_write_creates_no_account_beside_others(ov_conf, tmp_path):
         ["mkdir", "-p", NOTE],
         ["import", "in", NOTE],
         ["cp", "/local", NOTE],
+        ["rm", "-f", NOTE],
+        ["locks", NOTE],
+        ["cache", "invalidate", NOTE],
+        ["grep", "text", "viking://"],
     ):
         refused = ragfs(*arguments, "--account", "acne", code=USAGE).stderr
         assert 'no account "acne"' in refused and "one of: acme, default\n" in refused, refused

@@ -100,7 +100,7 @@ def try_restore_and_damage(trial: Server) -> None:
     config = trial.folder / "ov.conf"
     config.write_text(json.dumps(trial.settings))
     poll(has_account, "the trial restore")
-    ragfs("-c", config, "rm", "-r", "/local/other")
+    ragfs("-c", config, "rm", "-r", "--accept-stale-index", "/local/other")
 
 
 def live_and_stop(old: Server, trial: Server) -> Tenants:

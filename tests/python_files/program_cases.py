@@ -264,6 +264,23 @@ def test_openvikings_locks_hold_as_they_do_for_the_command(tmp_path, option):
     assert client.read("/local/acme/a") == b"x"
 
 
+def test_changes_that_openvikings_index_would_miss_need_a_confirmation(tmp_path):
+    config, top = write_ov_conf(tmp_path), "/local/acme/resources"
+    (tmp_path / "data/viking").mkdir(parents=True)
+    fs = ragfs_fs(config=config)
+    fs.pipe({f"{top}/x/a.md": b"restricted", "/local/acme/_system/setting.json": b'{"acl": {"enabled": true}}'})
+    for change in (fs.mv, fs.copy):
+        for source in (f"{top}/x", f"{top}/x/*"):
+            with pytest.raises(PermissionError, match="confirm with accept_lost_acls=True"):
+                change(source, f"{top}/y/", recursive=True)
+    with pytest.raises(PermissionError, match="`ov rm`, or confirm with accept_stale_index=True"):
+        fs.rm(f"{top}/x", recursive=True)
+    assert fs.find(top, withdirs=True) == [top, f"{top}/x", f"{top}/x/a.md"]
+    ragfs_fs(config=config, accept_lost_acls=True).mv(f"{top}/x", f"{top}/y")
+    ragfs_fs(config=config, accept_stale_index=True).rm(f"{top}/y", recursive=True)
+    assert fs.ls(top) == []
+
+
 def test_encrypted_storage_of_openviking(tmp_path):
     key = bytes(range(32))
     (tmp_path / "key").touch(0o600)

@@ -224,10 +224,24 @@ def test_suggested_shell_has_hits_on_s3(new_prefix):
     assert json.loads(output.splitlines()[-1])["hits"] > 0
 
 
+def test_passes_the_options_for_access_to_the_server(tmp_path):
+    (tmp_path / "tree").mkdir()
+    (tmp_path / "tree/a.md").write_text("text")
+    (tmp_path / "tokens").write_text("a-token-of-enough-length\n")
+    (tmp_path / "tokens").chmod(0o600)
+    options = ["--insecure", "--tokens-file", str(tmp_path / "tokens"), "--address=127.0.0.1:0"]
+    with Run(*options, str(tmp_path / "tree")) as run:
+        with pytest.raises(urllib.error.HTTPError, match="401") as refused:
+            get(run.url() + "/api/v1/files?path=/a.md")
+        refused.value.close()
+        assert b"\0--insecure\0" in Path(f"/proc/{run.process.pid}/cmdline").read_bytes()
+
+
 def test_rejects_invalid_arguments():
     for arguments, message in (
         (["--serve"], "unknown option --serve"),
         (["--address"], "requires HOST:PORT"),
+        (["--tokens-file"], "requires FILE"),
         (["a", "b"], "at most one directory"),
         (["/no/such/directory"], "not a directory"),
     ):

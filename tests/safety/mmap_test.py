@@ -1,10 +1,13 @@
-"""A write through mmap is visible once the file is closed, even if it has not changed the file's times."""
+"""A write through mmap that keeps the file's times is visible once the file is closed, or after revalidate_ms."""
 
 import mmap
 import os
+import time
 
 import pytest
 
+from harness.config import agfs_config, local_mount, write_config
+from harness.fuse_mount import Mount
 from harness.redis_server import RedisServer
 from harness.server import Server
 
@@ -44,3 +47,28 @@ def test_a_closed_mapping_is_not_stale_if_its_entry_cannot_be_deleted():
             server.succeed("PUT", FILE, "000")
             redis.succeed("ACL", "SETUSER", "default", "-del", "-unlink")
             check_write_that_keeps_the_version(server)
+
+
+def test_an_open_mapping_is_seen_within_revalidate_ms(tmp_path):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/f").write_bytes(b"000")
+    mounts = [local_mount(tmp_path / "data", "/local", revalidate_ms=500)]
+    tree = ["-c", write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))]
+    with Server.of(*tree) as server, Mount(tree, tmp_path / "mount") as mount:
+
+        def read():
+            return {server.request("GET", FILE)[2], (mount / "local/f").read_bytes()}
+
+        with open(tmp_path / "data/f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+            mapping[:] = b"111"
+            os.utime(tmp_path / "data/f", (1e9, 1e9))  # the cache trusts the version of an old file
+            assert read() == {b"111"}
+            for content in (b"222", b"333"):
+                mapping[:] = content
+                end_s = time.monotonic() + 0.7
+                while time.monotonic() < end_s:
+                    read()  # a reader must not prolong the entry's life
+                    time.sleep(0.05)
+                read()  # after a pause of a busy machine, the FUSE mount may just have renewed its pages
+                time.sleep(0.06)
+                assert read() == {content}

@@ -74,6 +74,25 @@ def test_unprivileged_server_answers_its_user_and_root():
         assert statuses == [200, 200, 403]
 
 
+@pytest.mark.parametrize("mapping", [[], ["--map-user=65534"]], ids=["unmapped", "mapped"])
+def test_the_overflow_user_of_a_namespace_needs_tokens(mapping):
+    """In the namespace, the kernel reports every other user as 65534 too."""
+    prefix = ["unshare", "--user", *mapping]
+    with Server(prefix=prefix) as server:
+        assert not server.url and "user namespace" in server.start_error and "tokens" in server.start_error
+    with Server({"tokens_env": "TOKENS"}, [], {"TOKENS": TOKEN}, prefix=prefix, before=add_secret) as server:
+        assert request_as(STRANGER, server, "GET", FILE)[0] == 401
+        assert request_as(STRANGER, server, "GET", FILE, {"Authorization": f"Bearer {TOKEN}"}) == (200, b"text")
+
+
+def test_the_user_who_called_sudo_is_admitted():
+    with Server(environment={"SUDO_UID": str(STRANGER)}, before=add_secret) as server:
+        assert [request_as(user, server, "GET", FILE)[0] for user in (STRANGER, 0, STRANGER + 1)] == [200, 200, 403]
+    prefix = ["unshare", "--map-root-user"]
+    with Server(environment={"SUDO_UID": str(sandbox.NOBODY)}, prefix=prefix, before=add_secret) as server:
+        assert [request_as(user, server, "GET", FILE)[0] for user in (0, STRANGER)] == [200, 403]
+
+
 def test_closed_socket_does_not_count_as_root():
     with Server(before=add_secret) as server:
         server.process.send_signal(signal.SIGSTOP)  # so that it sees each socket only in its final state

@@ -227,7 +227,7 @@ def test_an_encrypted_mount_is_openvikings_only_with_an_account(store, outer, tm
     for sign in ("acme/resources/.abstract.md", "_system/accounts.json"):
         ragfs("-c", config, "write", "-p", f"/m/{sign}", "text")
         assert ragfs_json("-c", config, "locks")["provider"] == "filesystem"
-        ragfs("-c", config, "rm", f"/m/{sign}")
+        ragfs("-c", config, "rm", "--accept-stale-index", f"/m/{sign}")
         assert ragfs_json("-c", config, "locks")["provider"] == "memory"
 
 

@@ -87,6 +87,8 @@ def test_an_operator_finds_the_server_and_a_lock_and_restores_a_file(tmp_path, m
 
             server.call("POST", "content/write", {"uri": note, "content": "Hello", "mode": "create", "wait": True})
             poll(lambda: try_ragfs("backup", "verify").returncode == 0, "the backup")
+            for tree in ([], ["--root", ragfs_json("config", "show")["storage"]["agfs"]["mounts"][0]["local_dir"]]):
+                assert "`ov rm`" in ragfs(*tree, "rm", note, code=1).stderr
             server.call("DELETE", "fs", uri=note)
             poll(lambda: try_ragfs("backup", "verify").returncode == 0, "the trash")
             assert ragfs_json("backup", "restore", note)["restored"] == 1

@@ -5,7 +5,7 @@
 
 #include <filesystem>
 #include <fstream>
-#include <nlohmann/json.hpp>
+#include <iterator>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -14,19 +14,12 @@
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/json/json.h"
 #include "ragfs/mirror/trash.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::cli {
 namespace {
-
-// Damaged settings count as enabling ACLs, because OpenViking then uses their previous version.
-bool enables_acls(const Json& settings) {
-  if (!settings.is_object()) return true;
-  const Json::json_pointer enabled("/acl/enabled");
-  return settings.contains(enabled) && settings.at(enabled) != false;
-}
 
 // `folder` is the root of `files`, or a folder of its trash.
 Result<std::vector<std::string>> accounts_in(const Context& ctx, FileSystem& files, PathView folder, PathView root) {
@@ -48,7 +41,7 @@ Result<std::vector<std::string>> accounts_in(const Context& ctx, FileSystem& fil
   std::vector<std::string> accounts;
   for (size_t i = 0; i < names.size(); ++i) {
     if (!settings[i] && !is_absence(settings[i].error().code)) return std::unexpected(settings[i].error());
-    if (settings[i] && enables_acls(parse_json(settings[i]->view()))) accounts.push_back(names[i]);
+    if (settings[i] && enables_acls(settings[i]->view())) accounts.push_back(names[i]);
   }
   return accounts;
 }
@@ -76,7 +69,7 @@ bool has_acls_on_host(const std::filesystem::path& account) {
   std::error_code error;
   if (!std::filesystem::is_regular_file(file, error)) return false;
   std::ifstream settings(file);
-  return settings && enables_acls(Json::parse(settings, /*cb=*/nullptr, /*allow_exceptions=*/false));
+  return settings && enables_acls(std::string(std::istreambuf_iterator<char>(settings), {}));
 }
 
 // Returns the host directories that have resources and may be accounts, if `top` is an export of one account, of
@@ -174,7 +167,7 @@ Result<std::set<std::string>> receiving_accounts_with_acls(const Context& ctx, F
       return std::unexpected(settings[i].error());
     }
     const PathView account = paths[i].view().parent().parent();
-    if (enables_acls(parse_json(settings[i]->view()))) accounts.emplace(account.is_root() ? "/" : account.name());
+    if (enables_acls(settings[i]->view())) accounts.emplace(account.is_root() ? "/" : account.name());
   }
   return accounts;
 }

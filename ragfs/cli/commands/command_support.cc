@@ -6,6 +6,7 @@
 
 #include "ragfs/base/time_text.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::cli {
 
@@ -14,7 +15,8 @@ ExitCode report_path_error(Session& session, std::string_view command, PathView 
     error.message =
         error.message.empty() ? std::string(path.text()) : fmt::format("{}: {}", path.text(), error.message);
   }
-  return session.console().report(command, error);
+  const ExitCode code = session.console().report(command, error);
+  return IndexGuard::is_refusal(error) ? ExitCode::negative : code;  // as for an import that needs a confirmation
 }
 
 UnreadableSink report_skipped(Session& session, std::string_view command, ExitCode& code) {

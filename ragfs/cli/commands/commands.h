@@ -13,6 +13,7 @@
 
 #include "ragfs/cli/exit_code.h"
 #include "ragfs/cli/session.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::cli {
 
@@ -94,12 +95,14 @@ struct RmOptions {
   std::vector<std::string> paths;
   bool recursive = false;
   bool force = false;  // ignore missing paths; allow emptying the root of a mount
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 ExitCode run_rm(Session& session, const RmOptions& options);
 
 struct MvOptions {
   std::string from;
   std::string to;
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 ExitCode run_mv(Session& session, const MvOptions& options);
 
@@ -108,6 +111,7 @@ struct CpOptions {
   std::string to;
   bool recursive = false;
   bool no_target_directory = false;
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 ExitCode run_cp(Session& session, const CpOptions& options);
 
@@ -204,6 +208,7 @@ struct ServeOptions {
   std::string tokens_file;
   bool insecure = false;
   bool read_only = false;
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 // Serves until SIGTERM or SIGINT arrives, then waits for the requests in progress. Reloads on SIGHUP.
 ExitCode run_serve(Session& session, const ServeOptions& options);

@@ -246,9 +246,10 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
 ExitCode run_mv(Session& session, const MvOptions& options) {
   return with_two_paths(session, "mv", options.from, options.to, resolve_move_target,
                         [&](Instance& instance, const Context& context, PathView from, PathView to) {
-                          if (auto result = instance.fs().rename(context, from, to); !result) {
-                            return report_path_error(session, "mv", from, result.error());
-                          }
+                          Result<void> moved =
+                              IndexGuard(instance, options.accepted_risk).check_move(context, from, to);
+                          if (moved) moved = instance.fs().rename(context, from, to);
+                          if (!moved) return report_path_error(session, "mv", from, moved.error());
                           if (session.console().json()) {
                             Json json = json_with_name("moved", from.text());
                             add_name(json, "to", to.text());
@@ -272,6 +273,8 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
         if (info->is_dir() && !options.recursive) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
         }
+        const Result<void> allowed = IndexGuard(instance, options.accepted_risk).check_copy(context, from, to);
+        if (!allowed) return report_path_error(session, "cp", from, allowed.error());
         // Other users cannot read a bucket or a database, whatever its modes are.
         const ScopedUmask umask(is_on_local_disk(instance, from) ? mask_of_mode(info->mode) : kOwnerOnlyMask);
         const CopyCounts counts = info->is_dir()

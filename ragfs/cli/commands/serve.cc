@@ -94,7 +94,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   }
   ServerConfig fitted = config.server;
   fit_descriptor_limit(fitted, log);
-  auto server = server::HttpServer::start(**instance, fitted, RAGFS_VERSION);
+  auto server = server::HttpServer::start(**instance, fitted, RAGFS_VERSION, options.accepted_risk);
   // The usual hints for these error codes are about paths and the configuration's syntax.
   if (!server) return console.report("serve", server.error(), /*hint=*/"");
   server::Reloader reloader(**instance, **server, config);

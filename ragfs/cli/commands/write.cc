@@ -244,7 +244,8 @@ ExitCode run_rm(Session& session, const RmOptions& options) {
           "rm", ErrorCode::invalid_argument,
           fmt::format("{} is the root of the tree or of a mount; add --force to empty it", path.text()));
     }
-    const auto result = options.recursive ? fs.remove_all(context, path) : fs.remove(context, path);
+    Result<void> result = IndexGuard(instance, options.accepted_risk).check_removal(context, path, options.recursive);
+    if (result) result = options.recursive ? fs.remove_all(context, path) : fs.remove(context, path);
     if (!result && options.force && result.error().code == ErrorCode::not_found) return ExitCode::ok;
     if (!result) return report_path_error(session, "rm", path, result.error());
     print_confirmation(session.console(), "removed", path);

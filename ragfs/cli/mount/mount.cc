@@ -42,6 +42,7 @@ Result<fuse::MountOptions> prepare_mount(const Session& session, const Config& c
   fuse::MountOptions options;
   options.source = session.source();
   options.read_only = command.read_only || (config.is_ov_conf && !command.read_write);
+  options.accepted_risk = std::max(command.accepted_risk, command.read_write ? IndexRisk::stale : IndexRisk::none);
   options.allow_other = command.allow_other;
   options.uid = command.uid;
   options.gid = command.gid;

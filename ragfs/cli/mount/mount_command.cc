@@ -60,6 +60,8 @@ void add_mount_command(Session& session, const TopLevelCommandAdder& add_command
   mount->add_flag("--background", options->background, "return when the mount is ready, and log to a file");
   mount->add_flag("--read-only", options->read_only, "reject all changes; the default for an ov.conf");
   mount->add_flag("--read-write", options->read_write, "allow changes with an ov.conf; OpenViking does not index them");
+  add_risk_flag(*mount, IndexRisk::stale, options->accepted_risk);
+  add_risk_flag(*mount, IndexRisk::lost_acls, options->accepted_risk);
   mount->add_flag("--allow-other", options->allow_other, "let other users access the files, as their modes permit");
   add_number_option(*mount, "--uid", options->uid, kOwnerFormat, "the owner of all files (default: you)");
   add_number_option(*mount, "--gid", options->gid, kOwnerFormat, "the group of all files (default: yours)");

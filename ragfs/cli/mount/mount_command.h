@@ -19,6 +19,7 @@ struct MountCommandOptions {
   bool background = false;
   bool read_only = false;
   bool read_write = false;
+  IndexRisk accepted_risk = IndexRisk::none;
   bool allow_other = false;
   std::optional<uint32_t> uid;
   std::optional<uint32_t> gid;

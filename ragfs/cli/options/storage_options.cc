@@ -29,6 +29,15 @@ void add_root_options(CLI::App& app, GlobalOptions& options) {
       ->type_name("SIZE");
 }
 
+void add_risk_flag(CLI::App& command, IndexRisk risk, IndexRisk& accepted) {
+  const auto accept = [risk, &accepted] { accepted = std::max(accepted, risk); };
+  if (risk == IndexRisk::stale) {
+    command.add_flag_callback("--accept-stale-index", accept, "confirm that OpenViking's search keeps removed files");
+  } else {
+    command.add_flag_callback("--accept-lost-acls", accept, "confirm that OpenViking's access rules must be set again");
+  }
+}
+
 void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_command) {
   const auto options = std::make_shared<TransferOptions>();
   CLI::App* in = add_command("import", "copy the contents of a local directory into the tree",

@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "ragfs/cli/session.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace CLI {
 class App;
@@ -14,6 +15,9 @@ namespace ragfs::cli {
 
 // `options` must outlive `app`.
 void add_root_options(CLI::App& app, GlobalOptions& options);
+
+// Adds the flag with which the user accepts `risk`. It raises `accepted`, which must outlive `command`.
+void add_risk_flag(CLI::App& command, IndexRisk risk, IndexRisk& accepted);
 
 // Adds a top-level command that calls `run`, and returns it.
 using TopLevelCommandAdder = std::function<CLI::App*(const char* name, const char* summary, const char* examples,

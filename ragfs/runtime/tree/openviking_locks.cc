@@ -64,6 +64,17 @@ Result<std::vector<std::vector<ForeignTree>>> OpenVikingLocks::find(const Contex
   return trees;
 }
 
+Result<std::optional<OpenVikingLocks::Opened>> OpenVikingLocks::storage_of(const Context& ctx,
+                                                                           const PathLockRequest& request) {
+  const std::shared_ptr<KnownMount> mount = searchable_mount_of(request.path);
+  if (mount == nullptr) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(const auto storages, mount->finder->find(ctx, {&request, 1}));
+  if (storages.front().empty()) return std::nullopt;
+  const OpenVikingStorage& innermost = storages.front().back();
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<Instance> instance, instance_of(*mount, innermost));
+  return Opened{innermost, std::move(instance)};
+}
+
 std::shared_ptr<OpenVikingLocks::KnownMount> OpenVikingLocks::searchable_mount_of(PathView path) {
   const Result<Mount> mounted = instance_.table().mount_of(path);
   const std::shared_ptr<KnownMount> mount = mounted ? known(*mounted) : nullptr;

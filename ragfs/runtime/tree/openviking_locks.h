@@ -32,6 +32,12 @@ class OpenVikingLocks final : public ForeignLocks {
 
   Result<std::vector<std::vector<ForeignTree>>> find(const Context& ctx,
                                                      std::span<const PathLockRequest> requests) override;
+  struct Opened {
+    OpenVikingStorage storage;
+    std::shared_ptr<Instance> instance;  // has the stored bytes under OpenViking's paths
+  };
+  // Returns the innermost storage that find() would return for `request`, if there is one. Errors: as find().
+  Result<std::optional<Opened>> storage_of(const Context& ctx, const PathLockRequest& request);
   // Returns the locks of the storages that have been found.
   std::vector<std::shared_ptr<PathLocks>> opened() const;
 

@@ -325,6 +325,7 @@ bool streams_upload(Services& services, const Target& target) {
 
 Result<Conditional> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                               bool recursive) {
+  RAGFS_RETURN_IF_ERROR(services.index_guard().check_removal(call.context, path, recursive));
   if (conditions.empty()) {
     FileSystem& fs = services.fs();
     RAGFS_RETURN_IF_ERROR(recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path));

@@ -1,8 +1,8 @@
 #include "ragfs/server/http/connection.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
+#include <algorithm>
 #include <boost/asio/async_result.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/detached.hpp>
@@ -159,7 +159,7 @@ bool Connection::has_own_user() {
                                             "action=request_failed status=403 error=" +
                                                 log_value("cannot identify the client's user: " + user.error().text()));
   }
-  return user && (*user == 0 || *user == ::geteuid());
+  return user && std::ranges::count(services_.admitted_users, *user) > 0;
 }
 
 Connection::Awaitable<void> Connection::run() {

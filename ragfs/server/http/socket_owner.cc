@@ -6,10 +6,16 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include <cerrno>
+#include <charconv>
 #include <cstdint>
+#include <cstdlib>
 #include <cstring>
+#include <fstream>
+#include <string>
+#include <string_view>
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/posix_files.h"
@@ -77,6 +83,19 @@ Result<inet_diag_msg> describe_socket(const SocketEnd& local, const SocketEnd& r
   return std::unexpected(error_from_errno(-negated_errno, "sock_diag"));
 }
 
+// In a user namespace, the kernel reports every user that has no ID there as the overflow user, normally 65534.
+bool stands_for_unmapped_users(uid_t user) {
+  constexpr uid_t kDefaultOverflowUser = 65534;
+  uid_t overflow = 0;
+  if (!(std::ifstream("/proc/sys/kernel/overflowuid") >> overflow)) overflow = kDefaultOverflowUser;
+  if (user != overflow) return false;
+  std::ifstream map("/proc/self/uid_map");
+  if (!map) return ::access("/proc/self", F_OK) != 0;  // a kernel without user namespaces has no such file
+  uint64_t mapped = 0;
+  for (uint64_t inside = 0, outside = 0, count = 0; map >> inside >> outside >> count;) mapped += count;
+  return mapped < UINT32_MAX;
+}
+
 }  // namespace
 
 Result<uid_t> peer_user(int socket) {
@@ -98,7 +117,19 @@ Result<uid_t> peer_user(int socket) {
 Result<void> check_peer_users(int listener) {
   RAGFS_ASSIGN_OR_RETURN(const SocketEnd server, end_of(listener, ::getsockname));
   RAGFS_RETURN_IF_ERROR(describe_socket(server, SocketEnd()));
-  return {};
+  if (!stands_for_unmapped_users(::geteuid())) return {};
+  return fail(ErrorCode::not_supported,
+              "all users outside this user namespace appear as the server's own user, " + std::to_string(::geteuid()));
+}
+
+std::vector<uid_t> own_users() {
+  std::vector<uid_t> users = {0, ::geteuid()};
+  const char* const variable = std::getenv("SUDO_UID");
+  const std::string_view text = variable != nullptr ? variable : "";
+  uid_t caller = 0;
+  const auto [end, error] = std::from_chars(text.begin(), text.end(), caller);
+  if (error == std::errc() && end == text.end() && !stands_for_unmapped_users(caller)) users.push_back(caller);
+  return users;
 }
 
 }  // namespace ragfs::server

@@ -449,6 +449,8 @@ HttpResponse rename(Services& services, Call& call) {
   if (!text) return error_reply(text.error());
   const auto to = checked_path(call.caller, *text);
   if (!to) return error_reply(to.error());
+  const Result<void> allowed = services.index_guard().check_move(call.context, *from, *to);
+  if (!allowed) return error_reply(allowed.error());
   const Path real_from = real_entry_path(services, call.context, *from);
   const Path real_to = real_entry_path(services, call.context, *to);
   const auto lock = services.handles.lock_trees(real_from, real_to, call.context.deadline);
