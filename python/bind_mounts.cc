@@ -38,10 +38,20 @@ constexpr ReportedOperation kReportedOperations[] = {
 };
 
 constexpr uint64_t kNsPerUs = 1'000;
-// Upper bounds of upstream's histogram buckets, in nanoseconds.
-constexpr std::array<uint64_t, 11> kBucketBoundsNs = {100'000,       500'000,       1'000'000,     5'000'000,
-                                                      10'000'000,    50'000'000,    100'000'000,   500'000'000,
-                                                      1'000'000'000, 5'000'000'000, 10'000'000'000};
+
+// Returns the upper bounds of upstream's histogram buckets, in nanoseconds. Version 0.5.3 has extended them.
+std::vector<uint64_t> bucket_bounds_ns(bool is_extended) {
+  constexpr uint64_t kFirstNs = 100'000;
+  constexpr uint64_t kLastNs = 10'000'000'000;
+  constexpr uint64_t kLastExtendedNs = 5'000'000'000'000'000;
+  std::vector<uint64_t> bounds;
+  for (uint64_t power = kFirstNs; power <= kLastExtendedNs; power *= 10) {
+    for (const uint64_t factor : {1U, 2U, 5U}) {
+      if (is_extended || (factor != 2 && factor * power <= kLastNs)) bounds.push_back(factor * power);
+    }
+  }
+  return bounds;
+}
 
 void add_snapshot(OperationSnapshot& sum, const OperationSnapshot& other) {
   sum.count += other.count;
@@ -103,6 +113,8 @@ py::object get_stats(BoundClient& self, py::handle path) {
 // Builds the result of metrics() in upstream's format. A value times its "scale" is in the unit of the metric's name.
 class MetricList {
  public:
+  explicit MetricList(std::vector<uint64_t> bounds_ns) : bounds_ns_(std::move(bounds_ns)) {}
+
   void counter(const std::string& name, const py::dict& labels, uint64_t number, double scale = 1.0) {
     py::dict item = new_metric(name, labels, "counter");
     item["value"] = number;
@@ -116,16 +128,16 @@ class MetricList {
   }
   // The histogram covers only the calls that were timed; the counters cover all calls.
   void histogram(const std::string& name, const py::dict& labels, const OperationSnapshot& sum) {
-    std::array<uint64_t, kBucketBoundsNs.size() + 1> counts{};
+    std::vector<uint64_t> counts(bounds_ns_.size() + 1);
     uint64_t total = 0;
     // Our bounds are powers of two. Each bucket goes to the first upstream bucket whose bound is not below its own.
     for (size_t i = 0; i < kLatencyBuckets; ++i) {
-      const auto bound = std::ranges::lower_bound(kBucketBoundsNs, latency_bucket_bound_ns(i));
-      counts[static_cast<size_t>(bound - kBucketBoundsNs.begin())] += sum.buckets[i];
+      const auto bound = std::ranges::lower_bound(bounds_ns_, latency_bucket_bound_ns(i));
+      counts[static_cast<size_t>(bound - bounds_ns_.begin())] += sum.buckets[i];
       total += sum.buckets[i];
     }
     py::dict item = new_metric(name, labels, "histogram");
-    item["bucket_bounds"] = kBucketBoundsNs;
+    item["bucket_bounds"] = bounds_ns_;
     item["bucket_counts"] = counts;
     item["count"] = total;
     item["sum"] = sum.total_ns;
@@ -142,6 +154,7 @@ class MetricList {
     item["type"] = type;
     return item;
   }
+  const std::vector<uint64_t> bounds_ns_;
   py::list list_;
 };
 
@@ -196,13 +209,14 @@ void backup_metrics(const BackupStatus& status, MetricList& out) {
 }
 
 py::object metrics(BoundClient& self) {
-  MetricList out;
+  const bool is_from_0_5_3 = self.client->locks().rules().is_from_0_5_3();
+  MetricList out(bucket_bounds_ns(is_from_0_5_3));
   const LockReport locks = self.client->locks().manager().report();
   out.gauge("lock_active", static_cast<double>(locks.active));
   out.counter("lock_conflicts_total", py::dict(), locks.conflicts_total);
   out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scans.sum_ns, 1e-9);
   out.counter("lock_descendant_scans_total", py::dict(), locks.descendant_scans.count);
-  if (self.client->locks().rules().is_from_0_5_3() && locks.descendant_scans.count > 0) {
+  if (is_from_0_5_3 && locks.descendant_scans.count > 0) {
     out.histogram("lock_descendant_scan_duration_seconds", py::dict(),
                   {.total_ns = locks.descendant_scans.sum_ns, .buckets = locks.descendant_scans.buckets});
   }

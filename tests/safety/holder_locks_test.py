@@ -58,7 +58,7 @@ def test_a_tree_lock_leaves_its_directory_to_the_holder(store):
     lease = peer.acquire(D, "tree")
     if store.pathlock.get("provider") == "memory":
         assert lease["lock_paths"] == [D] and peer.to_handoff(lease)["handle_mode"] == "logical_path"
-        assert peer.ls("/local") == []
+        assert not (store.root / "a").exists()
         peer.mkdir("/local/a")
     peer.mkdir(D, ctx=lease_ctx(lease))
     peer.write(F, b"x", ctx=lease_ctx(lease))
@@ -216,6 +216,7 @@ def test_paths_reports_and_metrics(store):
     metrics = {metric["name"]: metric for metric in peer.metrics()}
     scans = metrics["lock_descendant_scan_duration_seconds"]
     assert scans["count"] == sum(scans["bucket_counts"]) == metrics["lock_descendant_scans_total"]["value"] > 0
+    assert len(scans["bucket_bounds"]) == 33 and scans["bucket_bounds"][-1] == 5 * 10**15
 
 
 def race(peers: list, removes: bool) -> None:
