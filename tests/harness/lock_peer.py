@@ -193,9 +193,15 @@ class Scripts:
 
     def try_acquire(self, paths: list, kind: str, delay_s: float = 0.0) -> dict | None:
         time.sleep(max(delay_s, 0))
-        with contextlib.suppress(self.conflict):
+        try:
             return self.client.pathlock_acquire_batch({}, [{"path": path, "kind": kind} for path in paths])
-        return None
+        except self.conflict:
+            return None
+        except stand_in.pyagfs().AGFSInternalError as error:
+            # Only upstream has this text. It reports a conflict in this way if the other lock ends before it is read.
+            if "failed to create lock token" not in str(error):
+                raise
+            return None
 
     def acquire_in_tasks(self, paths: list) -> list:
         """Acquires and releases each path in its own task. Returns the indexes in the order of the grants."""
