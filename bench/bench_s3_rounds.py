@@ -122,7 +122,7 @@ class Subject:
         variables, ragfs_yaml = {}, ""
         if name == "sqlite":
             guide, ragfs_yaml = set_up_files(S3, work / "guide", self._proxy.endpoint, "", has_memory_locks=False)
-            settings, storage, variables = settings | guide, guide["storage"], WITH_MODULE_FILE
+            settings, storage, variables = guide | settings, guide["storage"], WITH_MODULE_FILE
             storage["agfs"]["s3"]["prefix"] = name
         if name in LOCK_PROVIDERS:
             storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
