@@ -221,7 +221,7 @@ def test_paths_reports_and_metrics(store):
 
 def race(peers: list, removes: bool) -> None:
     """The peers increment a counter under conflicting locks, with random pauses."""
-    folder, goal = Path(tempfile.mkdtemp()), 100 if FULL else 8
+    folder, goal = Path(tempfile.mkdtemp()), 300 if FULL else 24
     records = [folder / str(number) for number in range(len(peers))]
     peers[0].write(COUNTER, b"0")
     for number, (peer, record) in enumerate(zip(peers, records)):
@@ -229,7 +229,9 @@ def race(peers: list, removes: bool) -> None:
         peer.send("take_turns", record, folder / "stop", number, removes)
 
     def has_ended() -> bool:
-        return any(peer.has_reply() for peer in peers) or all(len(read_turns(record)) >= goal for record in records)
+        # The shares are unequal, because the real module needs many more requests, and so loses most races in S3.
+        counts = [len(read_turns(record)) for record in records]
+        return any(peer.has_reply() for peer in peers) or (min(counts) >= goal // 8 and sum(counts) >= goal)
 
     assert wait_until(has_ended, seconds=1200)
     (folder / "stop").touch()
