@@ -344,6 +344,9 @@ Deadline Mirror::copy_changes() {
   const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
+    // That check also needs the copy of a directory that this call creates. run_round() repeats a failed call.
+    const auto add_to_round = [&](PathView path, Change change) { changes.add(path, change); };
+    if (is_short_command()) (void)primary_->invalidate_upstream_log(ctx, add_to_round);
     const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
       RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended, outstanding));
       if (may_have_filled()) RAGFS_RETURN_IF_ERROR(unmark_if_complete(round));
