@@ -114,6 +114,12 @@ void acquire_writer_locks(BoundClient& self, const std::string& path) {
   if (!may_write) throw_error(openviking::to_lock_error(may_write.error()));
 }
 
+// Returns upstream's exception for a file that a commit cannot read. Its text is reworded as error_text.h describes.
+py::object commit_error(py::handle text, bool is_absent) {
+  return exception_object(
+      {"RuntimeError", "vfs: " + std::string(text_of(text, "text")), is_absent ? ErrorCode::not_found : ErrorCode::io});
+}
+
 }  // namespace
 
 void bind_snapshots(py::module_& module, ClientClass& type) {
@@ -124,6 +130,7 @@ void bind_snapshots(py::module_& module, ClientClass& type) {
       .def("is_local", &RepositoryDirectory::is_local)
       .def("sync_file_system", &RepositoryDirectory::sync_file_system)
       .def("revalidate", &RepositoryDirectory::revalidate, arg("name"));
+  module.def("commit_error", commit_error, arg("text"), arg("is_absent"));
   type.def("_has_conditional_writes", has_conditional_writes, arg("section"), arg("key"));
   type.def("_acquire_writer_locks", acquire_writer_locks, arg("path"));
 }

@@ -10,16 +10,20 @@ import contextlib
 import os
 import stat
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+from . import _extension
 from ._lender import LenderClient
 from ._snapshot_files import IGNORE_FILE, AccountFiles, ancestors_of, is_absence, is_own_file
+from ._snapshot_settings import endpoint_variable
 from ._snapshot_staging import Opener, private_directory, staging_client
 
 _CLOCK_SKEW_S = 0.5  # how far the clock of an object store may be behind ours
 _UNDECODED = "\N{REPLACEMENT CHARACTER}"  # stands for the bytes of a name that are not UTF-8
+
+_Result = TypeVar("_Result")
 
 
 def is_plain_directory(local_dir: str, files: AccountFiles, paths: list[str]) -> bool:
@@ -51,6 +55,12 @@ def is_plain_directory(local_dir: str, files: AccountFiles, paths: list[str]) ->
     except OSError:
         return False  # Our client reports the error.
     return True
+
+
+def is_explicit_bucket(parameters: dict[str, Any]) -> bool:
+    """Whether the parameters of a mount suffice for the lender, which reads no variables, profiles or roles."""
+    has_keys = parameters.get("access_key_id") and parameters.get("secret_access_key")
+    return bool(has_keys and (parameters.get("endpoint") or not endpoint_variable()))
 
 
 def prepare_bucket(lender: LenderClient, files: AccountFiles, paths: list[str]) -> bool:
@@ -103,14 +113,12 @@ def commit_copy(
     open_lender: Opener, parent: Path, files: AccountFiles, paths: list[str], arguments: dict[str, Any]
 ) -> dict[str, Any]:
     """Commits a copy of the files at and below `paths`. A file that vanishes meanwhile counts as deleted."""
-    with reading():
-        rules, listing = files.read(IGNORE_FILE), files.listing(paths)
+    rules, listing = reading(lambda: (files.read(IGNORE_FILE), files.listing(paths)))
     tracked, ignored = _select(open_lender, parent, files, set(listing), rules)
     with staging_client(open_lender, parent) as lender:
 
         def copy(path: str) -> None:
-            with reading():
-                data = rules if path == IGNORE_FILE else _content(files, path)
+            data = rules if path == IGNORE_FILE else reading(lambda: _content(files, path))
             if data is not None:
                 lender.call("write", files.absolute(path), data, ctx=files.ctx)
 
@@ -119,13 +127,14 @@ def commit_copy(
         return {**lender.call("git_commit", **arguments), "ignored": ignored}
 
 
-@contextlib.contextmanager
-def reading() -> Iterator[None]:
+def reading(step: Callable[[], _Result]) -> _Result:
     """Raises the errors of files as upstream's commit does, because its other classes refer to the repository."""
     try:
-        yield
+        return step()
     except Exception as error:
-        raise RuntimeError(f"vfs: {error}") from error
+        failure: Exception = _extension.native().commit_error(str(error), is_absence(error))
+    # This is outside the handler, because OpenViking would also search the text of a chained exception.
+    raise failure
 
 
 def _make_directories(lender: LenderClient, files: AccountFiles, paths: Iterable[str]) -> None:

@@ -1,10 +1,11 @@
 """The section `git` of the configuration, which says where snapshots are stored.
 
 The constructor checks the keys that RAGFS needs itself. The lender checks the others at the first call.
-Thread safety: values and pure functions.
+Thread safety: values, and functions without state.
 """
 
 import json
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -56,7 +57,16 @@ def parse_settings(text: str) -> SnapshotSettings:
     s3["prefix"] = s3["prefix"].rstrip("/")
     if s3["cas_mode"] != "native":
         raise ValueError(f"unsupported cas_mode: {s3['cas_mode']}")
-    return SnapshotSettings(section, backend, s3=s3)
+    # The lender reads no variables. It would send unsigned requests, and to AWS instead of the intended store.
+    s3["endpoint"] = s3["endpoint"] or endpoint_variable()
+    if not (s3["access_key"] and s3["secret_key"]) and not os.environ.get("AWS_SESSION_TOKEN"):
+        s3["access_key"] = os.environ.get("AWS_ACCESS_KEY_ID", "")
+        s3["secret_key"] = os.environ.get("AWS_SECRET_ACCESS_KEY", "")
+    return SnapshotSettings({**section, "s3": {**storage, **s3}}, backend, s3=s3)
+
+
+def endpoint_variable() -> str:
+    return os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL", "")
 
 
 def _field(table: dict[str, Any], key: str, default: Any) -> Any:

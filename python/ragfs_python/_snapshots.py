@@ -17,7 +17,14 @@ from typing import TYPE_CHECKING, Any
 
 from . import _host
 from ._lender import Arguments, LenderClient, Mount
-from ._snapshot_commit import commit_copy, has_plain_rules, prepare_bucket, is_plain_directory, reading
+from ._snapshot_commit import (
+    commit_copy,
+    has_plain_rules,
+    is_explicit_bucket,
+    prepare_bucket,
+    is_plain_directory,
+    reading,
+)
 from ._snapshot_files import IGNORE_FILE, AccountFiles
 from ._snapshot_repository import LocalRepository, Repository
 from ._snapshot_restore import Restore, plan_restore
@@ -52,6 +59,11 @@ class Snapshots:
             return self._history().call(name, **arguments)
         if not self._settings.enabled:
             raise _host.error("AGFSNotSupportedError", "git feature disabled")
+        if (s3 := self._settings.s3) and not (s3["access_key"] and s3["secret_key"]):
+            raise RuntimeError(
+                f"git.s3: no credentials for bucket {s3['bucket']}. OpenViking's snapshots cannot use a profile, "
+                "a role or a session token; set git.s3.access_key and secret_key, or set git.backend to local"
+            )
         history = self._history()
         if not history.has(name) and not history.has(f"{name}_async"):
             raise AttributeError(f"the installed OpenViking has no method {name}()")
@@ -94,9 +106,7 @@ class Snapshots:
 
     def _commit(self, files: AccountFiles, repository: Repository, arguments: dict[str, Any]) -> Any:
         paths = _checked_paths(self._history(), arguments)
-        with reading():
-            lender = self._storage_client(files, paths)
-        if lender:
+        if lender := reading(lambda: self._storage_client(files, paths)):
             try:
                 return lender.call("git_commit", **arguments)
             except RuntimeError as error:
@@ -156,6 +166,8 @@ class Snapshots:
             return None
         is_local = mount.fstype == "localfs"
         if is_local and not is_plain_directory(mount.parameters["local_dir"], files, paths):
+            return None
+        if not is_local and not is_explicit_bucket(mount.parameters):
             return None
         if not has_plain_rules(files.read(IGNORE_FILE)):
             return None

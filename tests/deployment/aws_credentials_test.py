@@ -15,7 +15,6 @@ import pytest
 from harness.command import succeeds, try_ragfs
 from harness.config import s3_mount
 from harness.deployed import errors, server
-from harness.git_checks import MAIN, scenario
 from harness.levels import full
 from harness.s3_deployed import MEMORY_LOCKS, cli, module_calls, objects_below, send, session, use_keys
 from harness.s3_proxy import NO_SUCH_KEY, endpoint
@@ -25,7 +24,6 @@ pytestmark = pytest.mark.integration
 
 ROLE = "arn:aws:iam::123456789012:role/agents"
 EMPTY_LISTING = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
-COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
 
 @pytest.fixture(autouse=True)
@@ -264,11 +262,9 @@ def test_long_output_of_credential_process_is_an_error(tmp_path):
     assert result.returncode != 0 and "printed more than 1 MiB" in result.stderr, result.stderr
 
 
-def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):
+def test_every_source_signs_files(minio, tmp_path, monkeypatch):
     keys = session(minio)
     issuer = Issuer(tmp_path, lambda _: keys)
-    (tmp_path / "root/acme").mkdir(parents=True)
-    (tmp_path / "root/acme/f").write_text("x")
     with endpoint(issuer) as url:
         sources = {**issuer.environments(url), "process": issuer.profile(issuer.process(keys))}
         for source, environment in sources.items():
@@ -278,8 +274,6 @@ def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):
                 results, _ = module_calls("", source, [["write", "/local/f", source]])
                 assert not errors(results)
                 assert succeeds(*cli(tmp_path, "", source), "cat", "/local/f") == source
-                git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "prefix": f"git-{source}"}}
-                assert scenario("call", git, tmp_path / "root", "git_commit", COMMIT)["result"] == "created"
 
 
 @pytest.mark.parametrize(

@@ -108,4 +108,7 @@ def test_a_bucket_that_cannot_be_written_safely_is_refused(minio, tmp_path):
     assert "the bucket's default" in commit(in_s3(minio), RAGFS_S3_SERVER_SIDE_ENCRYPTION="AES256")
     assert "check the secret access key" in commit(in_s3(minio, secret_key="wrong"))
     assert commit(in_s3(minio, cas_mode="other")) == "ValueError: unsupported cas_mode: other"
-    assert "ref not found" in scenario("call", in_s3(minio), tmp_path, "git_log", MAIN)
+    without_keys = in_s3(minio, access_key=None, secret_key=None)
+    keys = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+    assert "set git.s3.access_key" in commit(without_keys, **keys, AWS_SESSION_TOKEN="token")
+    assert "ref not found" in scenario("call", without_keys, tmp_path, "git_log", MAIN, **keys)
