@@ -73,7 +73,6 @@ pkg_check_modules(S3 QUIET IMPORTED_TARGET libcurl pugixml)
 pkg_check_modules(POSTGRES QUIET IMPORTED_TARGET libpq)
 pkg_check_modules(MARIADB QUIET IMPORTED_TARGET libmariadb)
 pkg_check_modules(URING QUIET IMPORTED_TARGET liburing)
-pkg_check_modules(GIT2 QUIET IMPORTED_TARGET libgit2)
 pkg_check_modules(FUSE QUIET IMPORTED_TARGET fuse3>=3.12)
 find_package(Boost 1.81 CONFIG QUIET)  # only the headers of Asio and Beast
 pkg_check_modules(PROMETHEUS_PULL QUIET IMPORTED_TARGET prometheus-cpp-pull>=1.0)  # the Python module's endpoint
@@ -89,7 +88,6 @@ ragfs_optional_feature(POSTGRES "${POSTGRES_FOUND}" "PostgreSQL backend (needs l
 ragfs_optional_feature(MARIADB "${MARIADB_FOUND}" "MariaDB backend (needs libmariadb-dev)")
 ragfs_optional_feature(URING "${URING_FOUND}" "io_uring for cache disks (needs liburing-dev)")
 ragfs_optional_feature(SERVER ${server_found} "HTTP server (needs Boost 1.81+, prometheus-cpp-pull and libcurl)")
-ragfs_optional_feature(GIT "${GIT2_FOUND}" "snapshots in the Python module (needs libgit2-dev)")
 ragfs_optional_feature(FUSE "${FUSE_FOUND}" "ragfs mount (needs libfuse3-dev)")
 
 configure_file(${CMAKE_CURRENT_LIST_DIR}/build_config.h.in ${PROJECT_BINARY_DIR}/generated/ragfs/build_config.h)

@@ -31,8 +31,7 @@ inline constexpr Feature kPostgres{"postgres", "RAGFS_WITH_POSTGRES", RAGFS_WITH
 inline constexpr Feature kMariadb{"mariadb", "RAGFS_WITH_MARIADB", RAGFS_WITH_MARIADB != 0};
 inline constexpr Feature kUring{"uring", "RAGFS_WITH_URING", RAGFS_WITH_URING != 0};
 inline constexpr Feature kServer{"server", "RAGFS_WITH_SERVER", RAGFS_WITH_SERVER != 0};
-inline constexpr Feature kGit{"git", "RAGFS_WITH_GIT", RAGFS_WITH_GIT != 0};
 inline constexpr Feature kFuse{"fuse", "RAGFS_WITH_FUSE", RAGFS_WITH_FUSE != 0};
-inline constexpr std::array kAll{kRedis, kS3, kPostgres, kMariadb, kUring, kServer, kGit, kFuse};
+inline constexpr std::array kAll{kRedis, kS3, kPostgres, kMariadb, kUring, kServer, kFuse};
 
 }  // namespace ragfs::feature
