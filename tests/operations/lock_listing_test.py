@@ -145,8 +145,8 @@ def test_the_command_only_reads_if_the_locks_are_in_a_database(provider, tmp_pat
     before = read_tree(storage)
     for command in (
         ("write", f"{d}/f", "new"),
-        ("rm", "-r", d),
-        ("mv", d, f"{d}2"),
+        ("rm", "-r", "--accept-stale-index", d),
+        ("mv", "--accept-stale-index", d, f"{d}2"),
         ("cp", f"{d}/f", f"{d}/g"),
         ("mkdir", f"{d}/sub"),
         ("import", make_tree(tmp_path / "source", {"new": b"new"}), d),
