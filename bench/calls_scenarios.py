@@ -22,6 +22,7 @@ NOT_TIMED = {
     "only at OpenViking's start or stop": "mount unmount close",
     "upstream only raises an error": "load_plugin unload_plugin digest",
     "upstream lacks it": "read_many stat_many list_with_abstracts write_context cache_stats cache_invalidate",
+    "OpenViking 0.5.2 lacks it": "grep_files pathlock_abandon pathlock_handle_mode pathlock_reacquire_batch_async",
 }
 
 

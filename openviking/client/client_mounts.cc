@@ -119,7 +119,7 @@ Result<std::shared_ptr<Backend>> open_provider_queues(const Instance& instance, 
     provider = found->second;
   }
   RAGFS_RETURN_IF_ERROR(provider);
-  config.queue.through_library = provider->provider != "redis";
+  config.queue.through_library = !is_redis_server(*provider);
   return open_backend(config, *provider);
 }
 

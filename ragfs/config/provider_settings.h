@@ -48,6 +48,9 @@ constexpr ProviderSettings provider_settings(std::string_view name) {
   return {};
 }
 
+// Of OpenViking's providers, only this one is a server that our Redis client can reach. The other is a library.
+inline bool is_redis_server(const CacheConfig& cache) { return cache.provider == "redis"; }
+
 inline bool enables_cache(const CacheConfig& cache) {
   return cache.enabled && provider_settings(cache.provider).stores_entries;
 }

@@ -52,11 +52,11 @@ def future_release(folder, change):
         copy_function=os.symlink,
         ignore=shutil.ignore_patterns("__pycache__"),
     )
-    append(package / "openviking/_version.py", "\nversion = __version__ = '0.10.0'")
+    append(package / "openviking" / "_version.py", "\nversion = __version__ = '0.10.0'")
     override = f"\nos.environ['CHANGE'] = {change!r}\n_find_ragfs_so = lambda: {str(SCRIPTS / 'changed_module.py')!r}\n"
-    append(package / "openviking/pyagfs/__init__.py", override)
+    append(package / "openviking" / "pyagfs/__init__.py", override)
     if change == "mount_setting":
-        append(package / "openviking/utils/agfs_utils.py", NEW_MOUNT_SETTING)
+        append(package / "openviking" / "utils/agfs_utils.py", NEW_MOUNT_SETTING)
     installation = install(folder, package)
     stub_imports(installation)
     return installation

@@ -11,6 +11,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/provider_settings.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::cli {
@@ -51,7 +52,7 @@ Result<std::vector<std::string>> queues_with_old_jobs([[maybe_unused]] const Cac
 
 std::optional<Finding> check_queue_format(const Config& config) {
   const std::optional<OvQueues> queues = ov_queues(config);
-  if (!queues || !queues->provider || queues->provider->provider != "redis") return std::nullopt;
+  if (!queues || !queues->provider || !is_redis_server(*queues->provider)) return std::nullopt;
   const std::string subject = "Redis queues";
   const Result<std::vector<std::string>> old = queues_with_old_jobs(*queues->provider);
   if (!old) return Finding::warning(subject, "their format was not checked: " + old.error().text());
