@@ -83,6 +83,7 @@ void Mirror::add_change(PathView path, Change change) {
   if (primary_->is_excluded(path) || copier_.stopping()) return;
   if (path.is_root() && change.scope == ChangeScope::path) return;
   if (restoring_ == Restoring::other_tree) return;
+  primary_->note_change(path);
   if (restoring_ == Restoring::current_primary) change.cause = ChangeCause::unknown;
   Deadline auxiliary_due;
   {
@@ -137,7 +138,7 @@ Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx, OnOutage on_
 Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {
   const OnOutage on_outage = authority == Authority::copying ? OnOutage::fail : OnOutage::wait;
   primary_->follow_root();
-  RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx, std::bind_front(&Mirror::add_change, this)));
+  RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx));
   RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;
@@ -344,9 +345,6 @@ Deadline Mirror::copy_changes() {
   const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
-    // That check also needs the copy of a directory that this call creates. run_round() repeats a failed call.
-    const auto add_to_round = [&](PathView path, Change change) { changes.add(path, change); };
-    if (is_short_command()) (void)primary_->invalidate_upstream_log(ctx, add_to_round);
     const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
       RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended, outstanding));
       if (may_have_filled()) RAGFS_RETURN_IF_ERROR(unmark_if_complete(round));

@@ -11,7 +11,6 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/json/json.h"
-#include "ragfs/mirror/backup_lease.h"
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/record_file.h"
 #include "ragfs/mirror/trash.h"
@@ -88,9 +87,13 @@ Result<void> PrimaryStore::expire_own_trash(const Context& ctx, int64_t retentio
   return {};
 }
 
-Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx, const ChangeSink& on_change) {
+void PrimaryStore::note_change(PathView path) {
+  if (path.is_within(PathView::from_normal(kUpstreamResetPath).parent())) has_system_dir_changed_ = true;
+}
+
+Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   constexpr std::string_view kMigrating = R"({"protocol_version":"V2","status":"migrating"})";
-  if (!has_accounts_ || is_upstream_log_invalid_) return {};
+  if (!has_accounts_ || is_upstream_log_invalid_ || (lacks_system_dir_ && !has_system_dir_changed_)) return {};
   const PathView path = PathView::from_normal(kUpstreamProtocolPath);
   const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
@@ -101,16 +104,14 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx, const Cha
   }
   // From 0.5.4.1 on, only this marker starts that copy, whether or not the status file exists.
   const PathView marker = PathView::from_normal(kUpstreamResetPath);
-  RAGFS_ASSIGN_OR_RETURN(const bool has_marker, files().exists(ctx, marker));
-  if (!has_marker) {
-    // Leave an empty primary as it is. It has nothing to copy, and may be the mount point of a missing disk.
-    RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(ctx, files()));
-    if (!has_data) return {};
-    RAGFS_ASSIGN_OR_RETURN(const bool has_directory, files().exists(ctx, marker.parent()));
-    if (!has_directory) {
-      RAGFS_RETURN_IF_ERROR(files().ensure_parent_dirs(ctx, marker, kDefaultDirMode));
-      on_change(marker.parent(), {});
-    }
+  const Result<FileInfo> existing = files().stat(ctx, marker);
+  if (!existing && !is_absence(existing.error().code)) return std::unexpected(existing.error());
+  if (!existing) {
+    // That module finds the accounts in the marker's directory, so it copies nothing from a tree without one.
+    const Result<FileInfo> directory = files().stat(ctx, marker.parent());
+    if (!directory && !is_absence(directory.error().code)) return std::unexpected(directory.error());
+    lacks_system_dir_ = !directory || !directory->is_dir();
+    if (lacks_system_dir_) return {};
     RAGFS_RETURN_IF_ERROR(files().write(ctx, marker, "1", 0, WriteFlag::create));
   }
   is_upstream_log_invalid_ = true;

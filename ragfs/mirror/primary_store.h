@@ -14,7 +14,6 @@
 #include <utility>
 
 #include "ragfs/backend.h"
-#include "ragfs/mirror/change_set.h"
 #include "ragfs/mirror/pairing_table.h"
 #include "ragfs/mirror/stored_tree.h"
 
@@ -55,8 +54,9 @@ class PrimaryStore {
 
   // Makes OpenViking's own module copy every file to its backups when it next mounts this storage, because that
   // module's replication log does not contain our changes. After the first success, further calls do nothing.
-  // `on_change` receives a directory that had to be created for this purpose.
-  Result<void> invalidate_upstream_log(const Context& ctx, const ChangeSink& on_change);
+  Result<void> invalidate_upstream_log(const Context& ctx);
+  // In a tree without OpenViking's directory `_system`, that method waits until this one has reported a path there.
+  void note_change(PathView path);
   // Whether `path` is the directory of an account that OpenViking's own module has replicated to the backup `backup`.
   Result<bool> was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const;
 
@@ -65,6 +65,8 @@ class PrimaryStore {
   const StoredTree tree_;
   const bool has_accounts_;
   std::atomic<bool> is_upstream_log_invalid_{false};
+  std::atomic<bool> lacks_system_dir_{false};
+  std::atomic<bool> has_system_dir_changed_{false};
   mutable std::atomic<size_t> running_{0};
 };
 

@@ -28,7 +28,7 @@ from harness.workers import OURS, worker_env
 
 ROOT_KEY = bytes(range(32))
 TIMEOUT_S = 90  # shorter than the default interval of the comparisons, which would hide a lost change
-INTERNAL = re.compile(r"\.ovlock|\.ragfs-|^ragfs-mirror\.id$|^backend_meta\.json$")
+INTERNAL = re.compile(r"\.ovlock|\.ragfs-|^ragfs-mirror\.id$|^backend_meta\.json$|\.multiwrite\.reset_import$")
 EXCLUDED = re.compile(r"^[^/]+/temp/|_system/(partitions/|\.multiwrite)")
 
 

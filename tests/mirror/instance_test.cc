@@ -232,13 +232,14 @@ TEST_F(Mirroring, TakesOverFromUpstream) {
 
 TEST_F(Mirroring, MakesUpstreamCopyEverythingEvenWithoutItsStatusFile) {
   config.mounts[0].path = "/local";
-  ASSERT_EQ(repair(), "ok");
-  EXPECT_FALSE(std::filesystem::exists(root / "_system"));  // the primary's disk might be missing
-  plant(root, {{"a/f", "new"}});
-  ASSERT_EQ(repair(), "ok");
+  const auto instance = command();
+  ASSERT_TRUE(store(*instance, "/local/a/f", "new"));
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_FALSE(host::exists(root / "_system"));
+  ASSERT_TRUE(store(*instance, "/local/_system/accounts.json", "{}"));
+  ASSERT_TRUE(catches_up(*instance));
   EXPECT_EQ(host_read(root / "_system/.multiwrite.reset_import"), "1");
-  EXPECT_TRUE(problems().empty());
-  EXPECT_EQ(files_in(backup), (HostFiles{{"a/f", "new"}}));
+  EXPECT_EQ(files_in(backup), (HostFiles{{"a/f", "new"}, {"_system/accounts.json", "{}"}}));
 }
 
 TEST_F(Mirroring, RejectsOverlappingStorage) {
