@@ -18,6 +18,7 @@ from harness.s3_servers import KEY, SECRET
 
 pytestmark = [pytest.mark.full, pytest.mark.slow]
 
+IN_REDIS = {"backend": "cache"}
 LATE = "viking://resources/late"
 
 
@@ -60,6 +61,7 @@ def write_conditionally(one: Server, other: Server, uri: str) -> None:
 
 
 def restore(server: Server, commit: str) -> None:
+    server.wait_for_queues()  # a write leaves a job that locks the summaries above it, and would refuse the restore
     result = server.call("POST", "snapshot/restore", {"project_dir": GUIDE, "source_commit": commit})
     server.wait_for_task(result["task_id"])
     server.wait_for_queues()
@@ -95,6 +97,7 @@ def live(one: Server, other: Server, borrowed: str = "") -> None:
     commit = one.call("POST", "snapshot/commit", {"message": "imported"})["commit_oid"]
     write_conditionally(one, other, file_with(files, "heron"))
     other.call("POST", "snapshot/commit", {"message": "edited"})
+    other.wait_for_queues()
     restore(one, commit)
     assert files_below(other, GUIDE) == files
 
@@ -116,12 +119,17 @@ def with_backup(tmp_path) -> dict:
     return {"agfs": {"backups": {"items": [item]}}}
 
 
+def redis_section(redis) -> dict:
+    instance = {"provider": "redis", "params": {"endpoints": [redis.url], "command_timeout_ms": 20000}}
+    return {"cache": {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance}
+
+
 def assert_backup_is_complete(server: Server) -> None:
     (backup,) = ragfs_json("--config", server.folder / "ov.conf", "backup", "verify")["backups"]
     assert backup["name"] == "near"
 
 
-@pytest.mark.parametrize("setup", ["disk", "minio", "encrypted_with_backup", "host_locks"])
+@pytest.mark.parametrize("setup", ["disk", "minio", "encrypted_with_backup", "host_locks", "redis_queues"])
 def test_single_server(setup, tmp_path, request):
     settings, borrowed = {}, ""
     if setup == "minio":
@@ -132,6 +140,8 @@ def test_single_server(setup, tmp_path, request):
     elif setup == "host_locks":
         provider, borrowed = ("sqlite", ",locks") if RELEASE > (0, 5, 2) else ("memory", "")
         settings["storage"] = {"agfs": {"pathlock": {"provider": provider}}}
+    elif setup == "redis_queues":
+        settings = redis_section(request.getfixturevalue("redis")) | {"storage": {"agfs": {"queuefs": IN_REDIS}}}
     environment = Environment(tmp_path / "venv")
     environment.install()
     with FakeModels() as models, Server(environment, tmp_path / "server", models.settings() | settings) as server:
@@ -143,15 +153,14 @@ def test_single_server(setup, tmp_path, request):
 
 
 def test_two_replicas_with_redis(minio, redis, tmp_path):
-    instance = {"provider": "redis", "params": {"endpoints": [redis.url], "command_timeout_ms": 20000}}
-    sections = {"cache": {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance}
+    """Each replica has its own queues, because it also has its own record of tasks."""
     storage = s3_storage(minio, KEY, SECRET)
-    storage["agfs"] |= {"pathlock": {"provider": "cache"}, "cachefs": {"backend": "cache"}}
+    storage["agfs"] |= {"pathlock": {"provider": "cache"}, "cachefs": IN_REDIS}
     if RELEASE >= (0, 5, 6):
-        storage["agfs"] |= {"coordination": {"provider": "cache"}, "queuefs": {"backend": "cache"}}
+        storage["agfs"] |= {"coordination": {"provider": "cache"}}
     with contextlib.ExitStack() as stack:
         deployment = Deployment(stack, tmp_path)
-        one, other = (deployment.server(storage, sections=sections) for _ in range(2))
+        one, other = (deployment.server(storage, sections=redis_section(redis)) for _ in range(2))
         live(one, other, ",locks")
         assert "provider=redis" in one.log()
 
