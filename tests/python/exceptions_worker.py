@@ -30,7 +30,7 @@ def record(name: str, call, *arguments, **keywords) -> None:
     except Exception as error:  # the exception is the result
         results[name] = {
             "classes": [f"{kind.__module__}.{kind.__name__}" for kind in type(error).__mro__],
-            "attributes": sorted(vars(error)),
+            "attributes": sorted(vars(error).keys() - {"conflicting_owner"}),  # OpenViking 0.5.2 lacks that one
             "arguments": [type(item).__name__ for item in error.args],
         }
 
