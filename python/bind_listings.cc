@@ -202,13 +202,13 @@ void bind_listings(ClientClass& type) {
   using py::arg;
   for (const auto& [name, function] :
        {std::pair("ls", &list<Blocking::allowed>), std::pair("_try_ls", &list<Blocking::never>)}) {
-    type.def(name, function, arg("path"), arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("limit") = none,
+    type.def(name, function, arg("path"), arg("ctx") = none, arg("offset") = 0, arg("limit") = none,
              arg("sort_by") = none, arg("sort_order") = none);
   }
   for (const auto& [name, function] : {std::pair("tree_directory", &tree<Blocking::allowed>),
                                        std::pair("_try_tree_directory", &tree<Blocking::never>)}) {
     type.def(name, function, arg("path"), arg("show_hidden") = false, arg("node_limit") = none,
-             arg("level_limit") = none, arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("sort_by") = none,
+             arg("level_limit") = none, arg("ctx") = none, arg("offset") = 0, arg("sort_by") = none,
              arg("sort_order") = none, arg("directories_only") = false);
   }
 }

@@ -11,6 +11,12 @@ from typing import Any
 from ._lender import Mount
 from ._services import Services
 
+# For each listing: how many arguments after the path the lender takes by position, and the names of the others.
+_KEYWORD_ONLY = {
+    "ls": (1, ("offset", "limit", "sort_by", "sort_order")),
+    "tree_directory": (4, ("offset", "sort_by", "sort_order", "directories_only")),
+}
+
 
 def _sync(path: str) -> None:
     descriptor = os.open(path, os.O_RDONLY)
@@ -63,9 +69,14 @@ class BorrowedQueues:
         """Wraps a method whose first argument is a path, so that the lender gets its calls for queues."""
 
         def routed(path: str, *args: Any, **kwargs: Any) -> Any:
-            if not self.owns(path):
+            # This repeats owns(), because a further call would slow down every hit.
+            if not (isinstance(path, str) and f"{path}/".startswith(self._prefixes)):
                 return own(path, *args, **kwargs)
-            return None if name.startswith("_try_") else self._services.client().call(name, path, *args, **kwargs)
+            if name.startswith("_try_"):
+                return None
+            count, keywords = _KEYWORD_ONLY.get(name, (len(args), ()))
+            kwargs.update(zip(keywords, args[count:]))
+            return self._services.client().call(name, path, *args[:count], **kwargs)
 
         return routed
 

@@ -1,6 +1,7 @@
 """The typed methods of RAGFSBindingClient that only pass a call to its route (_routes.py).
 
-A mutation's context is always its last argument, on which the routes rely.
+A mutation's context is always its last argument, on which the routes rely. All arguments are passed by position,
+because the extension takes longer for keywords than the whole routing does.
 Thread safety: threads may share a client.
 """
 
@@ -26,7 +27,7 @@ class FileMethods:
         sort_by: str | None = None,
         sort_order: str | None = None,
     ) -> list[_FileInfo]:
-        return self._calls.ls(path, ctx, offset=offset, limit=limit, sort_by=sort_by, sort_order=sort_order)
+        return self._calls.ls(path, ctx, offset, limit, sort_by, sort_order)
 
     def read(self, path: str, offset: int = 0, size: int = -1, stream: bool = False, ctx: _Context = None) -> bytes:
         return self._calls.read(path, offset, size, stream, ctx)
@@ -164,15 +165,7 @@ class FileMethods:
         directories_only: bool = False,
     ) -> list[_TreeEntry]:
         return self._calls.tree_directory(
-            path,
-            show_hidden,
-            node_limit,
-            level_limit,
-            ctx,
-            offset=offset,
-            sort_by=sort_by,
-            sort_order=sort_order,
-            directories_only=directories_only,
+            path, show_hidden, node_limit, level_limit, ctx, offset, sort_by, sort_order, directories_only
         )
 
     def glob_directory(
@@ -229,7 +222,7 @@ class FileMethods:
         sort_by: str | None = None,
         sort_order: str | None = None,
     ) -> list[_FileInfo] | None:
-        return self._calls._try_ls(path, ctx, offset=offset, limit=limit, sort_by=sort_by, sort_order=sort_order)
+        return self._calls._try_ls(path, ctx, offset, limit, sort_by, sort_order)
 
     def _try_tree_directory(
         self,
@@ -245,15 +238,7 @@ class FileMethods:
         directories_only: bool = False,
     ) -> list[_TreeEntry] | None:
         return self._calls._try_tree_directory(
-            path,
-            show_hidden,
-            node_limit,
-            level_limit,
-            ctx,
-            offset=offset,
-            sort_by=sort_by,
-            sort_order=sort_order,
-            directories_only=directories_only,
+            path, show_hidden, node_limit, level_limit, ctx, offset, sort_by, sort_order, directories_only
         )
 
 

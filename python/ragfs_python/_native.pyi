@@ -53,13 +53,12 @@ class Client(metaclass=_Pybind11Type):
         self, path: str, offset: int = 0, size: int = -1, stream: bool = False, ctx: _Context = None
     ) -> bytes | None: ...
     def _try_stat(self, path: str, ctx: _Context = None) -> _FileInfo | None: ...
-    def _try_ls(self, path: str, ctx: _Context = None, **options: Any) -> list[_FileInfo] | None: ...
+    def _try_ls(self, path: str, *args: Any, **options: Any) -> list[_FileInfo] | None: ...
     def _try_tree_directory(self, path: str, *args: Any, **options: Any) -> list[_TreeEntry] | None: ...
     def ls(
         self,
         path: str,
         ctx: _Context = None,
-        *,
         offset: int = 0,
         limit: int | None = None,
         sort_by: str | None = None,
@@ -138,7 +137,6 @@ class Client(metaclass=_Pybind11Type):
         node_limit: int | None = None,
         level_limit: int | None = None,
         ctx: _Context = None,
-        *,
         offset: int = 0,
         sort_by: str | None = None,
         sort_order: str | None = None,

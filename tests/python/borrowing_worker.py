@@ -64,7 +64,8 @@ def routing():
     client.write("/queue/q/enqueue", b"job")
     client.write("/local/queue/q/enqueue", b"file")
     assert client.read("/queue/q/size") == b"1" and client.read("/local/queue/q/enqueue") == b"file"
-    assert [entry["name"] for entry in client.ls("/queue")] == ["q"]
+    assert [entry["name"] for entry in client.ls("/queue", sort_by="name", limit=5)] == ["q"]
+    assert [entry["rel_path"] for entry in client.tree_directory("/queue", directories_only=True)] == ["q"]
     assert sorted(mount["path"] for mount in client.mounts()) == ["/local", "/queue"]
     assert sorted(mount["plugin"] for mount in client.get_stats()["mounts"]) == ["localfs", "queuefs"]
     assert client.get_stats("/queue")["stats"]["operations"]["write"]["count"] == 1
