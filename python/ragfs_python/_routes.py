@@ -31,6 +31,11 @@ def normalize_mount_path(path: str) -> str:
 class Routes:
     def __init__(self, client_class: type, arguments: Arguments, plan: Plan) -> None:
         self.plan, self.mounts = plan, dict[str, Mount]()
+        # Only these two providers keep a lock beside its file, or create its directory.
+        locks_need_storage = plan.borrows_locks and plan.lock_provider in ("filesystem", "memory")
+        self.services = Services(arguments, has_locks=plan.borrows_locks and not locks_need_storage)
+        if plan.borrows_queues:
+            self.services.client()  # first, so that a wrong setting of a service gets upstream's own error
         self.native: _extension.Client = _extension.native().Client(
             arguments.config_path,
             self._own_config(arguments),
@@ -38,9 +43,6 @@ class Routes:
             openviking_release=plan.release,
             borrows_locks=plan.borrows_locks,
         )
-        # Only these two providers keep a lock beside its file, or create its directory.
-        locks_need_storage = plan.borrows_locks and plan.lock_provider in ("filesystem", "memory")
-        self.services = Services(arguments, has_locks=plan.borrows_locks and not locks_need_storage)
         self.snapshots = Snapshots(arguments, self.mounts, self.native._settings())
         self.queues: BorrowedQueues | None = None
         self.locks: BorrowedLocks | None = None
@@ -95,7 +97,6 @@ class Routes:
         self._wrap(_INLINE_READS, lambda name, own: lambda *args, **kwargs: None)
 
     def _borrow_queues(self) -> None:
-        self.services.client()  # so that a wrong setting fails the constructor, as it does upstream
         self.queues = BorrowedQueues(self.services, self.native._settings()["durability"])
         self._wrap(tuple(name for name in (*READS, *_INLINE_READS) if name != "grep_files"), self.queues.route_read)
         self._wrap(_QUEUE_MUTATIONS, self.queues.route_mutation)
@@ -158,7 +159,8 @@ class Routes:
         if self.queues and not self.services.client().is_inherited:
             lent = self.services.client().call("metrics")
             metrics += [metric for metric in lent if metric["labels"].get("plugin") == "queuefs"]
-        return metrics
+        # Later releases of upstream report no empty histogram.
+        return [metric for metric in metrics if metric.get("count") != 0] if self.plan.borrows_queues else metrics
 
     def close(self) -> None:
         """The lender's client with the storage has nothing to close, and file calls continue to use it."""

@@ -3,6 +3,7 @@
 import hashlib
 import inspect
 import json
+import re
 import sys
 from collections import Counter
 from dataclasses import dataclass
@@ -98,6 +99,8 @@ SUITES = {
     ),
     "search": Suite(min_passed=80, min_mounting=80, patterns=["server/test_api_search.py"]),
 }
+# A read of a FIFO could block a server forever, so our module refuses it.
+DIFFERENCES = r"::test_read_fifo_range\["
 # Files that affect the results on upstream's module.
 BASELINE_INPUTS = (
     "requirements.txt",
@@ -170,7 +173,7 @@ def baseline(name: str, folder: Path, request) -> dict[str, dict]:
 
 @pytest.mark.parametrize("name", SUITES)
 def test_no_test_passes_only_on_upstream(name, tmp_path, request):
-    expected = passed(baseline(name, tmp_path, request))
+    expected = {test for test in passed(baseline(name, tmp_path, request)) if not re.search(DIFFERENCES, test)}
     environment = Environment(tmp_path / "our-venv")
     environment.install()
     results = run_suite(environment, SUITES[name].patterns, tmp_path / "ours", settings_for(name, "ours", request))
