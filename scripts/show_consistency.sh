@@ -7,7 +7,7 @@ set -euo pipefail
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 export XDG_STATE_HOME=$scratch
-ragfs=("$1" --root "sqlite://$scratch/tree.db")
+ragfs=("$1" --root "sqlite://$scratch/tree.db" --content-revalidate-ms 60000)
 
 # Reads the note in process A, and prints whether that was a cache hit.
 read_note() {
@@ -27,7 +27,7 @@ write_note() {
   echo "  process B writes \"$1\""
 }
 
-echo 'two processes on one temporary database: a cached file is never stale'
+echo 'two processes on one temporary database, with content_revalidate_ms 60000: a cached file is never stale'
 hits=0
 write_note 'The deadline is Monday.'
 coproc reader { exec "${ragfs[@]}" shell; }
