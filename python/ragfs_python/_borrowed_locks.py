@@ -69,17 +69,20 @@ class BorrowedLocks:
         async def finish(pending: Awaitable[Any], sent_s: float, args: tuple[Any, ...]) -> Any:
             result = await pending
             self._forget_if_ended(name.removesuffix("_async"), args)
-            if not self._is_grant(result):
-                return result
-            try:
-                return await asyncio.to_thread(self._prepare, result, sent_s)
-            except asyncio.CancelledError:  # nobody gets the lease, which would be renewed forever
-                asyncio.get_running_loop().run_in_executor(None, self._release, result)
-                raise
+            return await asyncio.to_thread(self._prepare, result, sent_s) if self._is_grant(result) else result
 
         def start(*args: Any, **kwargs: Any) -> Awaitable[Any]:
             sent_s = time.monotonic()
-            return asyncio.ensure_future(finish(self.client.method(name)(*args, **kwargs), sent_s, args))
+            work = asyncio.ensure_future(finish(self.client.method(name)(*args, **kwargs), sent_s, args))
+            # The lender goes on after a cancellation, and would renew forever a lease that nobody has got.
+            result = asyncio.shield(work)
+
+            def on_done(_: object) -> None:
+                if result.cancelled():
+                    work.add_done_callback(self._release_abandoned)
+
+            result.add_done_callback(on_done)
+            return result
 
         return start if name.endswith("_async") else call
 
@@ -94,6 +97,10 @@ class BorrowedLocks:
     def _release(self, lease: dict[str, Any]) -> None:
         self._leases.pop(lease["lease_ref"], None)
         self.client.call("pathlock_release", None, lease)
+
+    def _release_abandoned(self, work: asyncio.Future[Any]) -> None:
+        if not work.cancelled() and not work.exception() and self._is_grant(work.result()):
+            work.get_loop().run_in_executor(None, self._release, work.result())
 
     def _coverage(self, lease: dict[str, Any]) -> list[Request]:
         covered: list[Request] = self.client.call("pathlock_to_handoff", None, lease)["covered_paths"]

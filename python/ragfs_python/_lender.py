@@ -99,6 +99,20 @@ class Mount:
         return parameters if self.fstype == "localfs" else {**parameters, "cache_enabled": False}
 
 
+class _AsyncThreads:
+    """The lender starts the threads of all its *_async methods once for each process, at the first such call."""
+
+    def __init__(self) -> None:
+        self._pid: int | None = None
+
+    def belong_to_this_process(self) -> bool:
+        self._pid = self._pid or os.getpid()
+        return self._pid == os.getpid()
+
+
+_async_threads = _AsyncThreads()
+
+
 class LenderClient:
     """A client of the lender. Each one starts a thread for each core."""
 
@@ -119,7 +133,7 @@ class LenderClient:
 
     def method(self, name: str) -> Callable[..., Any]:
         """The method of exactly that name."""
-        if self.is_inherited:
+        if self.is_inherited or (name.endswith("_async") and not _async_threads.belong_to_this_process()):
             raise RuntimeError(
                 f"{name}() cannot run after fork(), because it needs the threads of OpenViking's bundled module. "
                 "Call it in the parent, or start the child with the method 'spawn'."

@@ -20,6 +20,7 @@ from ._services import Services
 from ._snapshots import Snapshots
 
 _INLINE_READS = ("_try_read", "_try_stat", "_try_ls", "_try_tree_directory")
+_CHECKED_WRITES = ("write", "append", "write_context")
 _QUEUE_MUTATIONS = ("write", "append", "create", "touch", "mkdir", "ensure_parent_dirs", "rm", "mv", "chmod")
 _OWN_LOCK_SETTINGS = ("provider", "lock_expire_secs", "lock_timeout_secs", "instance", "sqlite_path")
 
@@ -58,8 +59,9 @@ class Routes:
             )
         if plan.borrows_locks:
             self._borrow_locks(client_class, self._storage if locks_need_storage else None)
+        self.write_without_hooks = self._calls["write"]  # for a restore, which upstream does not check either
         if plan.runs_hooks:
-            self._wrap(("write", "append"), self.services.with_hooks)
+            self._wrap(_CHECKED_WRITES, lambda name, own: self.services.with_hooks(name, own, self.native))
         if plan.borrows_reads and self._storage:
             self._borrow_reads(client_class, BorrowedReads(self.native, self._storage, self.mounts))
         if plan.borrows_queues:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _host, _lender
+from ._extension import Client
 from ._lender import Arguments, LenderClient
 
 _WITHOUT_LOCK = {"disable_auto_pathlock": "true"}
@@ -43,11 +44,15 @@ class Services:
                 cache["cachefs"]["enabled"] = False
         return config
 
-    def with_hooks(self, name: str, mutate: Callable[..., Any]) -> Callable[..., Any]:
-        """Wraps `write` or `append`, so that the lender's write hooks can reject the data first."""
+    def with_hooks(self, name: str, mutate: Callable[..., Any], native: Client) -> Callable[..., Any]:
+        """Wraps `write`, `append` or `write_context`, so that the lender's write hooks can reject the data first."""
 
         def checked(path: str, data: Any, *args: Any) -> Any:
-            self.run_hooks(name, path, data)
+            has_name = name == "write_context" and isinstance(path, str)
+            # The hooks match the text of a path, so they get the one that is written. None is no stored file.
+            target = native._normalize(f"{path}/{args[2]}" if has_name else path)
+            if target and data is not None:
+                self.run_hooks(name, target, data)
             return mutate(path, data, *args)
 
         return checked
@@ -60,8 +65,7 @@ class Services:
         try:
             client.call(name if client.has(f"{name}_async") else "write", path, data, ctx=_WITHOUT_LOCK)
         except Exception as error:
-            # The extension reports an invalid path itself.
-            if not any(_host.is_error(error, name) for name in ("AGFSMountPointNotFoundError", "AGFSInvalidPathError")):
+            if not _host.is_error(error, "AGFSMountPointNotFoundError"):
                 raise
 
     def _client_for_hooks(self) -> LenderClient:

@@ -19,6 +19,8 @@ from ._snapshot_objects import blob_id
 from ._snapshot_repository import Repository
 from ._snapshot_staging import Opener, staging_client
 
+_DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
+
 _PARTIAL = "GitRestoreWritebackPartialError"
 _STALL_S = 10
 
@@ -137,7 +139,7 @@ class Restore:
         files = self._files
         if files.ctx.get("disable_auto_pathlock") == "true":  # Otherwise the write creates the parents.
             files.client.ensure_parent_dirs(files.absolute(path), ctx=files.ctx)
-        files.client.write(files.absolute(path), data, ctx=files.ctx)
+        files.client._routes.write_without_hooks(files.absolute(path), data, _DEFAULT_MAX_RETRIES, files.ctx)
 
     def _delete(self, path: str) -> None:
         try:

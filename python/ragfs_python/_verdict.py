@@ -68,6 +68,15 @@ def _future_settings() -> tuple[dict[str, Any], list[Mount]]:
     return sections, [Mount(name, plugin["path"], plugin["config"]) for name, plugin in plugins.items()]
 
 
+def _has_outdated_cache_section(config_path: str | None) -> bool:
+    """The command reads both forms of the section `cache`, so its own check of ov.conf would not notice."""
+    try:
+        keys = set(read_ov_conf(config_path)["cache"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return False
+    return _host.release_of(_host.version()) >= (0, 5, 6) and bool(keys & {"provider", "params"})
+
+
 def for_doctor(client_class: type) -> dict[str, Any]:
     """Has the line that the server will log, as `borrowed` or as `version_problem`."""
     arguments, note = Arguments(os.environ.get("OPENVIKING_CONFIG_FILE")), ""
@@ -85,4 +94,7 @@ def for_doctor(client_class: type) -> dict[str, Any]:
     except _plan.UnsupportedError as reason:
         refusal = refuse(reason, arguments.config_path)
         return {"stops": refusal.stops or bool(_extension.error), "version_problem": refusal.message}
+    if _has_outdated_cache_section(arguments.config_path):
+        remedy = "In ov.conf, move cache.provider and cache.params into cache.instances.default."
+        return {"stops": True, "version_problem": f"{remedy} OpenViking {_host.version()} rejects them."}
     return {"version_problem" if plan.unknown else "borrowed": plan.line() + note}

@@ -131,7 +131,7 @@ async def counts(client: AsyncClient) -> None:
 
 def same_results(client: AsyncClient) -> None:
     public = {name for name in dir(client.sync) if not name.startswith("_")}
-    assert public - set(dir(AsyncClient)) == {"pathlock_acquire_batch_async"}
+    assert public - set(dir(AsyncClient)) == {name for name in public if name.endswith("_async")}
     for name, data in (("empty", b""), ("\u9bc9", b"carp"), (".hidden", b"h")):
         client.sync.write(f"/local/a/d/{name}", data)
     client.sync.mkdir("/local/a/d/sub")

@@ -151,6 +151,7 @@ def fork():
             client.write("/local/f", b"child")
         else:
             assert "after fork()" in error_of(client.write, "/local/f", b"child")
+            assert "after fork()" in error_of(on_disk().write, "/local/f", b"child")
         client.close()
         del client
         sys.exit(0)  # not os._exit(), because the destructors must not hang either
@@ -178,6 +179,12 @@ async def use_asynchronous_methods(client):
     assert await client.read_async("/queue/q/size") == b"1"
     lease = await client.pathlock_acquire_batch_async(None, [{"path": "/local/d/f", "kind": "exact"}])
     await client.write_async("/local/d/f", b"locked", ctx=under(lease))
+    waiting = client.pathlock_acquire_batch_async(None, [{"path": "/local/d/f", "kind": "exact"}], 60.0)
+    asyncio.ensure_future(waiting).cancel()
+    await client.pathlock_release_async(None, lease)
+    while (state := client.pathlock_observe())["active_locks"] or state["waiting_locks"]:  # a late grant is released
+        await asyncio.sleep(0.01)
+    lease = await client.pathlock_acquire_batch_async(None, [{"path": "/local/d/f", "kind": "exact"}], 60.0)
     await client.pathlock_release_async(None, lease)
 
     # A coroutine that needs no thread ends at its first step.

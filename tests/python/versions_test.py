@@ -134,14 +134,22 @@ assert client.quota_take("k", amount=2) == ["k", 2, 1], "its client has only the
 def test_new_write_hook_is_run(tmp_path):
     script = """
 client.write("/local/a/POLICY.md", b"---")
-try:
-    client.write("/local/a/POLICY.md", b"bad")
-except ValueError:
-    assert client.read("/local/a/POLICY.md") == b"---"
-else:
-    raise AssertionError("the hook did not run")
+for write in (
+    lambda: client.write("/local/a/POLICY.md", b"bad"),
+    lambda: client.write(" local/a/./POLICY.md/", memoryview(b"bad")),
+    lambda: client.write_context("/local/a", b"bad", content_name="POLICY.md"),
+):
+    try:
+        write()
+    except ValueError:
+        assert client.read("/local/a/POLICY.md") == b"---"
+    else:
+        raise AssertionError("the hook did not run")
 """
-    assert_served(future_release(tmp_path, "hook"), "services,snapshots,queues", script)
+    installation = future_release(tmp_path, "hook")
+    assert_served(installation, "services,snapshots,queues", script)
+    installation.configure(cache={"provider": "redis", "params": {"endpoints": ["redis://127.0.0.1:1"]}})
+    assert "into cache.instances.default" in installation.doctor(CONFIG)
 
 
 @pytest.mark.parametrize(

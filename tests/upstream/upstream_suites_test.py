@@ -29,7 +29,12 @@ class Suite:
     min_mounting: int  # passed tests that mounted a backend, and thus did not run on a mock
 
 
-NEWER_STORAGE_TESTS = ("agfs/test_handoff_*.py", "agfs/test_localfs_*.py", "agfs/test_pathlock_*.py", "agfs/test_time*.py")
+NEWER_STORAGE_TESTS = (
+    "agfs/test_handoff_*.py",
+    "agfs/test_localfs_*.py",
+    "agfs/test_pathlock_*.py",
+    "agfs/test_time*.py",
+)
 SUITES = {
     "storage": Suite(
         min_passed=1230,

@@ -11,8 +11,9 @@ std::optional<LockAdvice> lock_provider_advice(const Config& config, const Stora
   const std::string choice =
       provider_descriptor(config.cache.provider).uses_redis_server
           ? "set pathlock.provider to cache, which keeps the locks in Redis (it needs noeviction and persistence)"
-          : "set pathlock.provider to memory if only one process writes (so not with several workers), or else set "
-            "cache.provider to redis and pathlock.provider to cache (Redis then needs noeviction and persistence)";
+          : "set pathlock.provider to memory if only one process writes (so not with several workers; from OpenViking "
+            "0.5.3 on, sqlite suits all processes of one host), or else configure Redis as the cache and set "
+            "pathlock.provider to cache (Redis then needs noeviction and persistence)";
   return LockAdvice{.cost = "lock files add 2 to 6 round trips to each write on remote storage",
                     .action = "to save them, " + choice +
                               "; stop all processes first, because they must agree; with OpenViking, locks can use "
