@@ -36,7 +36,8 @@ def storage(request, tmp_path, monkeypatch) -> tuple[str, tuple]:
 
 def test_every_kind_of_process_writes_and_has_hits(storage, stack):
     root, tree = storage
-    servers = [stack.enter_context(CountingServer.of("--root", root)) for _ in range(2)]
+    hits = () if tree[0] == "localfs" else ("--content-revalidate-ms", "60000")
+    servers = [stack.enter_context(CountingServer.of("--root", root, *hits)) for _ in range(2)]
     workers = [stack.enter_context(Node(tree)) for _ in range(2)]
     workers[0].call("write", "/local/file", b"first")
     workers[0].wait_for_hit("/local/file", b"first")
