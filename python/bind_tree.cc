@@ -229,9 +229,11 @@ class BoundTree {
     return bytes_object(blocking(name, [&] { return fs().version(context(), path); }));
   }
 
-  py::object info(const py::str& name) {
+  // With `is_checked`, this and entries_below() ask the storage wherever a read of a file would.
+  py::object info(const py::str& name, bool is_checked) {
     const Path path = tree_path_of(name);
-    const Context ctx = context();
+    Context ctx = context();
+    if (is_checked && checks_content_at(path)) ctx.bypass.cache = true;
     if (const std::optional<FileInfo> hit = fs().try_stat(ctx, path)) return fsspec_info(path.text(), *hit);
     return fsspec_info(path.text(), blocking(name, [&] { return fs().stat(ctx, path); }));
   }
@@ -247,12 +249,14 @@ class BoundTree {
     return out;
   }
 
-  py::list entries_below(const py::str& name, std::optional<uint64_t> levels) {
+  py::list entries_below(const py::str& name, std::optional<uint64_t> levels, bool is_checked) {
     const Path path = tree_path_of(name);
+    Context ctx = context();
+    if (is_checked && checks_content_at(path)) ctx.bypass.cache = true;
     TreeOptions options;
     options.show_hidden = true;
     options.level_limit = levels;
-    const std::vector<TreeEntry> found = blocking(name, [&] { return fs().tree(context(), path, options); });
+    const std::vector<TreeEntry> found = blocking(name, [&] { return fs().tree(ctx, path, options); });
     const CollectorPause pause;
     py::list out;
     for (const TreeEntry& entry : found) out.append(fsspec_info(entry.path, entry.info));
@@ -346,6 +350,12 @@ class BoundTree {
   FileSystem& fs() { return instance_->fs(); }
   IndexGuard guard(uint8_t accepted_risk) { return {*instance_, static_cast<IndexRisk>(accepted_risk)}; }
 
+  // Whether the reads at or below `path` ask the storage.
+  bool checks_content_at(PathView path) const {
+    const auto checks = [&](const Mount& mount) { return instance_->checks_content(mount.path); };
+    return instance_->checks_content(path) || std::ranges::any_of(instance_->table().mounts_below(path), checks);
+  }
+
   Context context() const {
     Context ctx;
     if (timeout_ms_ > 0) ctx.deadline = Deadline::in_ms(timeout_ms_);
@@ -422,9 +432,9 @@ void bind_tree(py::module_& module) {
       .def("read_start", &BoundTree::read_start, arg("path"), arg("size"))
       .def("read_part", &BoundTree::read_part, arg("path"), arg("state"), arg("offset"), arg("size"))
       .def("version", &BoundTree::version, arg("path"))
-      .def("info", &BoundTree::info, arg("path"))
+      .def("info", &BoundTree::info, arg("path"), arg("is_checked") = false)
       .def("entries", &BoundTree::entries, arg("path"))
-      .def("entries_below", &BoundTree::entries_below, arg("path"), arg("levels"))
+      .def("entries_below", &BoundTree::entries_below, arg("path"), arg("levels"), arg("is_checked"))
       .def("streams_writes", &BoundTree::streams_writes, arg("path"))
       .def("write", &BoundTree::write, arg("path"), arg("data"), arg("must_be_new"))
       .def("write_from", &BoundTree::write_from, arg("path"), arg("fd"), arg("must_be_new"))

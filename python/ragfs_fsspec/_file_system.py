@@ -82,6 +82,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     protocol = "ragfs"
     root_marker = "/"
     transaction_type = WriteTransaction
+    _is_checked = False
 
     def __init__(
         self,
@@ -136,8 +137,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     # --- Metadata ---
 
+    def _checked(self) -> "RagfsFileSystem":
+        """Returns a view whose info() and find() ask the storage as a read does, for decisions about a change."""
+        view = object.__new__(type(self))
+        view.__dict__ = {**self.__dict__, "_is_checked": True}
+        return view
+
     def info(self, path: Name, **_: object) -> Info:
-        return self._tree.info(self._strip_protocol(path))
+        return self._tree.info(self._strip_protocol(path), self._is_checked)
 
     def _type_of(self, path: Name) -> str | None:
         """Unlike in fsspec's base class, a failure of the storage raises, so that it is not mistaken for absence."""
@@ -200,7 +207,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         entries: list[Info] = []
         with contextlib.suppress(*ABSENT):
             with contextlib.suppress(NotADirectoryError):
-                entries = self._follow_links(self._tree.entries_below(self._strip_protocol(path), maxdepth))
+                below = self._tree.entries_below(self._strip_protocol(path), maxdepth, self._is_checked)
+                entries = self._follow_links(below)
             if withdirs or not entries:
                 entries.append(self.info(path))
         found = {entry["name"]: entry for entry in entries if withdirs or entry["type"] != "directory"}
@@ -354,7 +362,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
                 raise
 
     def rmdir(self, path: Name) -> None:
-        info = self.info(path)
+        info = self._checked().info(path)
         if info["type"] != "directory":
             raise os_error(errno.ENOTDIR, info["name"])
         self._tree.remove(info["name"], False, self._accepted_risk)

@@ -189,7 +189,10 @@ class Writer(_Storing, io.BufferedIOBase):
 
     def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, mode: str, autocommit: bool) -> None:
         try:
-            info = tree.info(path)
+            # An append builds on the present file, and a refusal must not rest on a file that is gone.
+            info = tree.info(path, is_checked=mode == "ab")
+            if mode == "xb" or info["type"] == "directory":
+                info = tree.info(path, is_checked=True)
         except FileNotFoundError:
             info = None
         # The write checks this again, atomically.

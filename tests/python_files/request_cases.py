@@ -1,13 +1,16 @@
 """The S3 requests of the file system, and what a program sees when they fail."""
 
+import io
 import os
 import threading
+import zipfile
 
 import fsspec
 import pytest
 from case_fixtures import fs, root  # noqa: F401 (fixtures)
 
-from harness.s3_proxy import S3Proxy
+from harness.s3_deployed import send
+from harness.s3_proxy import Request, S3Proxy
 
 MIB = 1 << 20
 
@@ -83,3 +86,38 @@ def test_an_open_file_is_checked_once_unless_the_keyword_saves_that(fs, behind, 
         with tree.open("/checked", block_size=4) as file:
             assert file.read(2) + file.read() == b"0123456789"
         assert [request.method for request in proxy.requests if request.path.endswith("/checked")] == methods
+
+
+@pytest.fixture
+def other(root):
+    """Sends a request as a program that does not use RAGFS."""
+
+    def change(method: str, path: str, content: bytes = b"") -> None:
+        request = Request(method, root.removeprefix("s3:/") + path, {}, {}, content)
+        assert send(os.environ["AWS_ENDPOINT_URL"], request)[0] in (200, 204)
+
+    return change
+
+
+def test_a_change_does_not_trust_what_the_cache_knows_of_a_name(fs, other):
+    fs.pipe({"/d/gone": b"", "/d/sub/a": b""})
+    archive = io.BytesIO()
+    with zipfile.ZipFile(archive, "w") as writer:
+        writer.writestr("theirs", "1")
+
+    assert fs.ls("/d") and not fs.exists("/d/a.zip")
+    other("PUT", "/d/a.zip", archive.getvalue())
+    with fs.open("/d/a.zip", "ab") as file, zipfile.ZipFile(file, "a") as writer:
+        writer.writestr("ours", "2")
+    assert zipfile.ZipFile(io.BytesIO(fs.cat("/d/a.zip"))).namelist() == ["theirs", "ours"]
+
+    assert fs.ls("/d") and fs.exists("/d/gone")
+    other("DELETE", "/d/gone")
+    fs.open("/d/gone", "xb").close()
+
+    assert fs.ls("/d") and fs.isdir("/d/sub")
+    for marker_or_file in ("/d/sub/a", "/d/sub/"):
+        other("DELETE", marker_or_file)
+    other("PUT", "/d/sub", b"now a file")
+    with pytest.raises(NotADirectoryError):
+        fs.rmdir("/d/sub")
