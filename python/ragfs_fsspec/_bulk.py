@@ -37,27 +37,38 @@ def as_list(paths: Any) -> list[str]:
     return [stringify_path(path) for path in (paths if is_list(paths) else [paths])]
 
 
+def checked(fs: AbstractFileSystem) -> AbstractFileSystem:
+    """Returns `fs` without its cached metadata. The local file system has none."""
+    return fs._checked() if hasattr(fs, "_checked") else fs
+
+
 def is_pattern(fs: AbstractFileSystem, path: str) -> bool:
-    return glob.has_magic(path) and not fs.exists(path)
+    return glob.has_magic(path) and not checked(fs).exists(path)
 
 
 def expand(fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None) -> list[str]:
     """Returns the sorted paths that `paths` name. A missing name is included, so that its use reports it."""
+    return list(_types_of(fs, paths, recursive, maxdepth))
+
+
+def _types_of(fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None) -> dict[str, str | None]:
+    """Like expand(), with the type of each path that a listing has shown."""
     if maxdepth is not None and maxdepth < 1:
         raise ValueError("maxdepth must be at least 1")
-    found: set[str] = set()
+    found: dict[str, dict[str, Any]] = {}
     for path in map(fs._strip_protocol, as_list(paths)):
-        tops, depth = [path], maxdepth
+        tops: dict[str, dict[str, Any]] = {path: {}}
+        depth = maxdepth
         if is_pattern(fs, path):
             # The pattern's own level counts towards the depth.
-            tops, depth = fs.glob(path, maxdepth=maxdepth), None if maxdepth is None else maxdepth - 1
+            tops, depth = fs.glob(path, maxdepth=maxdepth, detail=True), None if maxdepth is None else maxdepth - 1
         found.update(tops)
         if recursive and depth != 0:
             for top in tops:
-                found.update(fs.find(top, maxdepth=depth, withdirs=True))
+                found.update(fs.find(top, maxdepth=depth, withdirs=True, detail=True))
     if not found and as_list(paths):
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), as_list(paths)[0])
-    return sorted(found)
+    return {path: found[path].get("type") for path in sorted(found)}
 
 
 def pairs(
@@ -72,9 +83,12 @@ def pairs(
     given, targets = as_list(source), [target_fs._strip_protocol(path) for path in as_list(target)]
     if is_list(source) and is_list(target):
         return list(zip(map(source_fs._strip_protocol, given), targets, strict=True))
-    sources = expand(source_fs, source, recursive, maxdepth)
+    source_fs = checked(source_fs)
+    types = _types_of(source_fs, source, recursive, maxdepth)
+    sources = list(types)
     if not is_list(source) and (not recursive or maxdepth is not None):
-        sources = [path for path in sources if not source_fs.isdir(path)]
+        sources = [path for path in sources if types[path] != "directory"]
+        sources = [path for path in sources if types[path] == "file" or not source_fs.isdir(path)]
     if is_list(target):
         return list(zip(sources, targets, strict=True))
     if is_list(source) or not sources:
@@ -87,7 +101,7 @@ def pairs(
 
 
 def is_directory_target(fs: AbstractFileSystem, target: str) -> bool:
-    return target.endswith("/") or bool(fs.isdir(target))
+    return target.endswith("/") or bool(checked(fs).isdir(target))
 
 
 def are_independent(copies: list[tuple[str, str]], same_file_system: bool) -> bool:

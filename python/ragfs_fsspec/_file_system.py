@@ -396,7 +396,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         try:
             self._tree.copy(self._strip_protocol(path1), self._strip_protocol(path2))
         except IsADirectoryError:
-            if not self.isdir(path1):
+            if not self._checked().isdir(path1):
                 raise os_error(errno.EISDIR, self._strip_protocol(path2)) from None
             self.makedirs(path2, exist_ok=True)
 
@@ -426,10 +426,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         if is_one_name and maxdepth is None:
             source, target = self._strip_protocol(sources[0]), self._strip_protocol(targets[0])
             # As in a copy, "directory/" stands for the contents of the directory.
-            is_contents = sources[0].endswith("/") and self.isdir(source)
+            is_contents = sources[0].endswith("/") and self._checked().isdir(source)
             if not is_contents and source != target and _bulk.is_directory_target(self, targets[0]):
                 target = posixpath.join(target, posixpath.basename(source))
-            if not is_contents or not self.exists(target):
+            if not is_contents or not self._checked().exists(target):
                 self._check_move(source, target)
                 self._move(source, target)
                 return
@@ -445,7 +445,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     def _move(self, source: str, target: str) -> None:
         if not self._tree.rename(source, target):
-            names = self.find(source, withdirs=True) or [source]
+            names = self._checked().find(source, withdirs=True) or [source]
             if len(names) > 1:
                 self._move_each([(name, target + name.removeprefix(source.rstrip("/"))) for name in names])
                 return

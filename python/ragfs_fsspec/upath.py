@@ -5,6 +5,8 @@ from typing import Any
 
 from upath import UPath
 
+from ragfs_fsspec._bulk import checked
+
 
 class RagfsPath(UPath):  # type: ignore[misc, unused-ignore]
     __slots__ = ()
@@ -13,7 +15,8 @@ class RagfsPath(UPath):  # type: ignore[misc, unused-ignore]
         """A tree has no working directory, so a relative target starts at the root, as in the file system."""
         if not isinstance(target, UPath) and "://" not in str(target):
             target = self.with_segments("/", str(target))
-        if isinstance(target, RagfsPath) and target != self and target.is_dir():  # mv() would move into it
+        # mv() would move into a directory.
+        if isinstance(target, RagfsPath) and target != self and checked(target.fs).isdir(target.path):
             raise OSError(errno.EISDIR, "the new name is a directory", target.path)
         return super().rename(target, **options)
 

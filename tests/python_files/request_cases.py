@@ -4,6 +4,7 @@ import io
 import os
 import threading
 import zipfile
+from urllib.parse import quote
 
 import fsspec
 import pytest
@@ -93,7 +94,7 @@ def other(root):
     """Sends a request as a program that does not use RAGFS."""
 
     def change(method: str, path: str, content: bytes = b"") -> None:
-        request = Request(method, root.removeprefix("s3:/") + path, {}, {}, content)
+        request = Request(method, root.removeprefix("s3:/") + quote(path), {}, {}, content)
         assert send(os.environ["AWS_ENDPOINT_URL"], request)[0] in (200, 204)
 
     return change
@@ -121,3 +122,26 @@ def test_a_change_does_not_trust_what_the_cache_knows_of_a_name(fs, other):
     other("PUT", "/d/sub", b"now a file")
     with pytest.raises(NotADirectoryError):
         fs.rmdir("/d/sub")
+
+
+@pytest.mark.parametrize("source", ["/d", "/d/", "/d/*"])
+@pytest.mark.parametrize("method", ["copy", "get", "mv"])
+def test_a_copy_has_the_files_that_a_cached_listing_lacks(fs, other, tmp_path, method, source):
+    fs.pipe({"/d/a": b"a", "/e/kept": b""})
+    assert fs.find("/d") == fs.ls("/d", detail=False) == ["/d/a"]
+    for name in ("new", "sub/new"):
+        other("PUT", f"/d/{name}", b"new")
+    target_fs, target = (fsspec.filesystem("file"), str(tmp_path)) if method == "get" else (fs, "/e")
+    getattr(fs, method)(source, target, recursive=True)
+    top = f"{target}/d" if source == "/d" else target
+    assert [target_fs.cat(f"{top}/{name}") for name in ("a", "new", "sub/new")] == [b"a", b"new", b"new"]
+
+
+def test_the_name_of_a_new_file_is_no_pattern(fs, other):
+    fs.pipe({"/d/n1": b"1", "/d/n2": b"2"})
+    assert len(fs.ls("/d")) == 2
+    other("PUT", "/d/n[1]", b"new")
+    assert fs.cat("/d/n[1]") == b"new" and len(fs.ls("/d")) == 3
+    other("PUT", "/d/n[2]", b"new")
+    fs.rm("/d/n[2]")
+    assert fs.ls("/d", detail=False) == ["/d/n1", "/d/n2", "/d/n[1]"]
