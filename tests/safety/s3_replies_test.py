@@ -20,6 +20,8 @@ pytestmark = pytest.mark.integration
 
 PAGES = {
     "text": (404, {"content-type": "text/plain", "x-request-id": "1"}, b"404 page not found\n"),
+    "api_gateway": (404, {"content-type": "application/json", "x-amzn-requestid": "1"}, b'{"message":"Not Found"}'),
+    "soap": (404, {"content-type": "text/xml"}, b"<fault/>"),
     "empty": (404, {}, b""),
     "xml": (404, {}, b"<Error><Code>RouteNotFound</Code></Error>"),
 }
@@ -100,6 +102,16 @@ def test_a_store_whose_404_has_no_headers_still_has_missing_files(store, tmp_pat
     store.answer(on("HEAD", "/d/none"), PAGES["empty"])
     assert "not found" in ragfs(*cli(tmp_path, store.url, "p"), "stat", "/local/d/none", code=1).stderr
     assert store.answered == 1
+
+
+def test_the_404_of_moto_needs_no_second_request(store, tmp_path):
+    headers = {"content-type": "text/html; charset=utf-8", "content-length": "0", "x-amzn-requestid": "1"}
+    sent = {}
+    for name, reply in {"minio": None, "moto": (404, headers, b""), "proxy": PAGES["empty"]}.items():
+        store.answer(on("HEAD", f"/d/{name}"), reply, times=int(reply is not None))
+        ragfs(*cli(tmp_path, store.url, "p"), "stat", f"/local/d/{name}", code=1)
+        sent[name] = [request.method for request in store.requests if request.path.endswith(f"/d/{name}")]
+    assert sent["moto"] == sent["minio"] and len(sent["proxy"]) > len(sent["moto"])
 
 
 @pytest.mark.parametrize("code", ["InternalError", "SlowDown"])

@@ -106,12 +106,14 @@ ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view cod
 }
 
 // The response to a HEAD has no error document, but a store sends that document's type, or an ID of the request. The
-// header x-request-id does not count, because proxies add it.
+// headers x-request-id and x-amzn-requestid and the type text/xml do not count, because proxies and gateways send them.
 bool has_headers_of_store(const HttpResponse& http) {
-  constexpr std::array kIdHeaders = {"x-amz-request-id", "x-amzn-requestid", "x-oss-request-id", "x-cos-request-id",
-                                     "x-tos-request-id"};
+  constexpr std::array kIdHeaders = {"x-amz-request-id", "x-oss-request-id", "x-cos-request-id", "x-tos-request-id"};
   const std::string_view type = http.header("content-type");
-  return type.starts_with("application/xml") || type.starts_with("text/xml") ||
+  // moto has only the ID that AWS API Gateway also sends, but it announces an empty page instead of a JSON message.
+  const bool is_moto =
+      !http.header("x-amzn-requestid").empty() && type.starts_with("text/html") && http.header("content-length") == "0";
+  return type.starts_with("application/xml") || is_moto ||
          std::ranges::any_of(kIdHeaders, [&](const char* name) { return !http.header(name).empty(); });
 }
 
