@@ -328,13 +328,12 @@ bool Instance::checks_content(PathView path) const {
 
 Result<FileInfo> Instance::confirm_if_missing(const Context& ctx, PathView path, Result<FileInfo> info) {
   if (info || info.error().code != ErrorCode::not_found || !checks_content(path)) return info;
-  // A read confirms the absence with one request, whereas a stat of an object store needs two.
-  const Result<Bytes> start = fs().read(ctx, path, 0, 1);
-  if (!start && start.error().code == ErrorCode::permission_denied) return info;  // the caller may only want to write
-  if (!start && start.error().code != ErrorCode::is_a_directory) return std::unexpected(start.error());
+  // A read would save a request in an object store, but cannot reveal a directory that only its files imply.
   Context uncached = ctx;
   uncached.bypass.cache = true;
-  return fs().stat(uncached, path);
+  Result<FileInfo> found = fs().stat(uncached, path);
+  if (!found && found.error().code == ErrorCode::permission_denied) return info;  // the caller may only want to write
+  return found;
 }
 
 bool Instance::is_mount_root(PathView path) const {

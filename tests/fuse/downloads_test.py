@@ -180,3 +180,11 @@ def test_each_open_checks_its_file_once_with_default_settings(minio, s3, s3_root
             assert [method for method, path, _ in s3.requests if path.endswith(name)] == ["GET"]
             put_objects(minio, {f"prefix/{name}": "n" * size})
             assert (m / name).read_text() == "n" * size
+
+
+def test_a_file_in_a_new_directory_is_found_with_default_settings(minio, s3, s3_root, mount):
+    m = mount(s3_root, env=s3.env)
+    (m / "first").write_text("creates the epoch")
+    assert os.listdir(m / ".") == ["first"] and not (m / "new/deep/file").exists()
+    put_objects(minio, {"prefix/new/deep/file": "text"})
+    assert (m / "new/deep/file").read_text() == "text"
