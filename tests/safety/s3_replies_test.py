@@ -164,6 +164,18 @@ def test_an_error_names_its_real_cause(store, tmp_path):
         assert "the object is archived; restore it" in errors and "credentials" not in errors, errors
 
 
+@pytest.mark.parametrize("status, code", [(403, "AccessDenied"), (503, "SlowDown")])
+def test_a_lock_file_that_stays_is_named_with_its_expiry(store, tmp_path, status, code):
+    options = cli(tmp_path, store.url, "p", "filesystem", attempts=2)
+    assert ragfs(*options, "write", "/local/d/a", "first").stderr == ""
+    store.answer(lambda request: request.method == "DELETE" and ".ovlock" in request.path, error_reply(status, code))
+    warning = ragfs(*options, "write", "/local/d/a", "new").stderr
+    stored = objects_below(store.minio, "p/d/")
+    [lock] = [name for name in stored if ".ovlock" in name]
+    assert re.search(rf"action=lock_not_removed path=/local/d/{re.escape(lock)} expires=20\S+Z .*{code}", warning)
+    assert stored["a"] == "new"
+
+
 def test_no_lock_file_is_created_without_the_right_to_delete_it(minio, tmp_path, monkeypatch):
     files = {"viking/backend_meta.json": "", "viking/default/resources/a.md": "old"}
     put_objects(minio, files)

@@ -1,11 +1,16 @@
 #include "ragfs/locks/manager/lock_file_io.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
+#include "ragfs/base/log.h"
+#include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/preparation.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -488,6 +493,14 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   const auto location = removed ? std::nullopt : locate(file);
   if (removed) retire(file, stored);
   if (!location) return removed;
+  // The change under the lock may have succeeded, so no caller reports this error. On a local disk, other processes
+  // need not wait for the expiry once this one has exited.
+  if (has_high_latency(file)) {
+    const std::string expiry = format_rfc3339(stored.time_ns + expire_ms_ * kNsPerMs, TimeFraction::never);
+    warn_on_stderr("ragfs", fmt::format("action=lock_not_removed path={} expires={} error={} "
+                                        "hint=\"the lock file can block other writers until it expires\"",
+                                        log_value(file), expiry, log_value(removed.error().text())));
+  }
   // If our DELETE may still arrive and the object store may ignore its condition, let the token expire instead of
   // treating it as stale now. This process could otherwise lock the path again, and the late DELETE would remove the
   // new file.
