@@ -126,6 +126,17 @@ Result<void> File::check_open(PathView path, int flags) {
   return {};
 }
 
+void File::expire_pages(PathView path, Deadline next) {
+  const bool has_expired = pages_expiry_.expired() && !descriptors_.has_writers();
+  if (has_expired || pages_expiry_.is_never()) pages_expiry_ = next;
+  if (!has_expired) return;
+  suspect_pages();
+  if (!stored_.is_pinned() || state_ != FileState::clean || stored_.state() != StoredFile::State::current) return;
+  // If this read fails or finds another version, the old data stays, because the open descriptors still need it.
+  const Result<FileContent> content = read_for_open(tree_, path, stored_.info().size, OpenCheck::version_known);
+  if (content) stored_.accept(*content);
+}
+
 Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
   Result<void> opened = check_open(path, flags);
   if (opened) opened = (flags & O_TRUNC) != 0 ? truncate(path) : open_stored(path, flags);

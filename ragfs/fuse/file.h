@@ -95,12 +95,9 @@ class File {
   // even if another writer has replaced the stored file in between. This is called a reservation.
   void reserve(const FileContent& content, pid_t thread);
   void suspect_pages() { descriptors_.suspect_pages(); }
-  // Call this before open(). Drops the kernel's pages if they have expired. The next ones expire at `next`.
-  void expire_pages(Deadline next) {
-    const bool has_expired = pages_expiry_.expired() && !descriptors_.has_writers();
-    if (has_expired) suspect_pages();
-    if (has_expired || pages_expiry_.is_never()) pages_expiry_ = next;
-  }
+  // Call this before open(). If the kernel's pages have expired, drops them, and renews the data that other descriptors
+  // hold in memory. The next pages expire at `next`.
+  void expire_pages(PathView path, Deadline next);
   // Removes one descriptor. It does not upload, so pending changes stay pending.
   void close(Access access);
 

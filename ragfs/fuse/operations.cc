@@ -89,7 +89,7 @@ Result<Descriptor> Operations::open_locked(const Node& node, int flags, pid_t th
   if (allowed && writes) allowed = tree_.check_changeable(node.path);
   if (allowed && writes) allowed = write_back_.check_backlog();
   RAGFS_RETURN_IF_ERROR(allowed);
-  node.file->expire_pages(tree_.pages_expiry(node.path));
+  node.file->expire_pages(node.path, tree_.pages_expiry(node.path));
   Result<Descriptor> descriptor = node.file->open(node.path, flags, thread);
   resolver_.on_open(node.path, thread, failed_with(descriptor, ErrorCode::stale_handle));
   return descriptor;

@@ -72,3 +72,19 @@ def test_an_open_mapping_is_seen_within_revalidate_ms(tmp_path):
                 read()  # after a pause of a busy machine, the FUSE mount may just have renewed its pages
                 time.sleep(0.06)
                 assert read() == {content}
+
+
+@pytest.mark.parametrize("size", [3, 3 << 20])
+def test_a_reader_of_the_fuse_mount_does_not_hide_a_mapped_write_from_new_opens(tmp_path, size):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/f").write_bytes(bytes(size))
+    mounts = [local_mount(tmp_path / "data", "/local", revalidate_ms=500)]
+    tree = ["-c", write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))]
+    with open(tmp_path / "data/f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[:3] = b"111"
+        os.utime(tmp_path / "data/f", (1e9, 1e9))  # the cache trusts the version of an old file
+        with Mount(tree, tmp_path / "mount") as mount, open(mount / "local/f", "rb") as kept_open:
+            assert kept_open.read()[:3] == b"111"
+            mapping[:3] = b"222"
+            time.sleep(0.7)
+            assert (mount / "local/f").read_bytes()[:3] == b"222"
