@@ -308,9 +308,14 @@ class BoundTree {
   }
 
   // `accepted_risk` is the number of an IndexRisk.
-  void remove(const py::str& name, bool recursive, uint8_t accepted_risk) {
+  void check_removal(const py::str& name, bool recursive, uint8_t accepted_risk) {
     const Path path = tree_path_of(name);
     blocking(name, [&] { return guard(accepted_risk).check_removal(context(), path, recursive); });
+  }
+
+  void remove(const py::str& name, bool recursive, uint8_t accepted_risk) {
+    check_removal(name, recursive, accepted_risk);
+    const Path path = tree_path_of(name);
     blocking(name, [&] { return recursive ? fs().remove_all(context(), path) : fs().remove(context(), path); });
   }
 
@@ -441,6 +446,7 @@ void bind_tree(py::module_& module) {
       .def("append", &BoundTree::append, arg("path"), arg("data"))
       .def("touch", &BoundTree::touch, arg("path"))
       .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"))
+      .def("check_removal", &BoundTree::check_removal, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))
       .def("copy", &BoundTree::copy, arg("source"), arg("target"))

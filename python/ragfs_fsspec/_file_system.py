@@ -377,12 +377,19 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         if recursive and maxdepth is None:
             names = set(self.expand_path(path))
             outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
+            self._check_removals(outermost, recursive=True)
             list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), outermost))
             return
         names = set(self.expand_path(path, recursive, maxdepth))
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
+        self._check_removals(sorted(names - {"/"}), recursive=False)
         list(_bulk.concurrently(self.rm_file, sorted(names - directories)))
         self._remove_emptied(directories)
+
+    def _check_removals(self, names: list[str], recursive: bool) -> None:
+        """A refusal says that nothing was changed, so it must precede the first removal."""
+        if len(names) > 1:
+            list(_bulk.concurrently(lambda name: self._tree.check_removal(name, recursive, self._accepted_risk), names))
 
     def _remove_emptied(self, directories: set[str]) -> None:
         for directory in sorted(directories - {"/"}, reverse=True):
@@ -392,7 +399,13 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     # --- Copies and moves ---
 
     def cp_file(self, path1: Name, path2: Name, **_: object) -> None:
+        self._check_copy(path1, path2)
+        self._copy(path1, path2)
+
+    def _check_copy(self, path1: Name, path2: Name) -> None:
         self._tree.check_index(self._strip_protocol(path1), self._strip_protocol(path2), False, self._accepted_risk)
+
+    def _copy(self, path1: Name, path2: Name) -> None:
         try:
             self._tree.copy(self._strip_protocol(path1), self._strip_protocol(path2))
         except IsADirectoryError:
@@ -413,9 +426,9 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
         def copy_one(source: str, target: str, **_: object) -> None:
             with contextlib.suppress(FileNotFoundError) if on_error == "ignore" else contextlib.nullcontext():
-                self.cp_file(source, target)
+                self._copy(source, target)
 
-        _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one)
+        _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one, self._check_copy)
 
     def mv(self, path1: Names, path2: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> None:
         """Renames a file or a directory. Only between two mounts is it copied."""
@@ -558,12 +571,15 @@ def _transfer(
     maxdepth: int | None,
     callback: Callback,
     copy_one: Callable[..., None],
+    check_one: Callable[[str, str], None] | None = None,
 ) -> None:
     def copy_pair(pair: tuple[str, str]) -> None:
         with callback.branched(*pair) as child:
             copy_one(*pair, callback=child)
 
     copies = _bulk.pairs(source_fs, source, target_fs, target, recursive, maxdepth)
+    if check_one is not None:
+        list(_bulk.concurrently(lambda pair: check_one(*pair), copies))
     callback.set_size(len(copies))
     may_overlap = _bulk.are_independent(copies, source_fs is target_fs)
     for stage in _bulk.parents_first(copies) if may_overlap else [copies]:

@@ -275,6 +275,13 @@ def test_changes_that_openvikings_index_would_miss_need_a_confirmation(tmp_path)
                 change(source, f"{top}/y/", recursive=True)
     with pytest.raises(PermissionError, match="`ov rm`, or confirm with accept_stale_index=True"):
         fs.rm(f"{top}/x", recursive=True)
+    fs.pipe(temp := "/local/acme/temp/t", b"not indexed")
+    for recursive in (True, False):
+        with pytest.raises(PermissionError, match="nothing was changed"):
+            fs.rm([temp, f"{top}/x/a.md"], recursive=recursive)
+    with pytest.raises(PermissionError, match="nothing was changed"):
+        fs.copy([temp, f"{top}/x/a.md"], [f"{temp}2", f"{top}/b.md"])
+    assert fs.find("/local/acme/temp") == [temp]
     assert fs.find(top, withdirs=True) == [top, f"{top}/x", f"{top}/x/a.md"]
     ragfs_fs(config=config, accept_lost_acls=True).mv(f"{top}/x", f"{top}/y")
     ragfs_fs(config=config, accept_stale_index=True).rm(f"{top}/y", recursive=True)
