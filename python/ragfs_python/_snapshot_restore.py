@@ -17,6 +17,7 @@ from ._lender import LenderClient
 from ._snapshot_files import AccountFiles, ancestors_of, is_absence, is_own_file
 from ._snapshot_objects import blob_id
 from ._snapshot_repository import Repository
+from ._snapshot_retries import with_retries
 from ._snapshot_staging import Opener, staging_client
 
 _DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
@@ -75,7 +76,7 @@ class Restore:
 
     def _apply(self, staging: LenderClient, repository: Repository) -> dict[str, Any]:
         with repository.changing():
-            result = self._move_branch(staging)
+            result = with_retries(lambda: self._move_branch(staging))
         if result.get("result") == "noop":
             return result
         # The temporary tree is not the real one, so the files that have failed there are tried too.

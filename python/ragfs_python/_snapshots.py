@@ -28,6 +28,7 @@ from ._snapshot_commit import (
 from ._snapshot_files import IGNORE_FILE, AccountFiles
 from ._snapshot_repository import LocalRepository, Repository
 from ._snapshot_restore import Restore, plan_restore
+from ._snapshot_retries import RetryingClient
 from ._snapshot_settings import parse_settings
 
 if TYPE_CHECKING:
@@ -210,7 +211,7 @@ class Snapshots:
         if base_dir or os.getpid() != self._pid:
             git["snapshot"] = {**git.get("snapshot", {}), "log": {"provider": "none"}}
         config = {**self._arguments.sections(), "git": git, "pathlock": {"provider": "memory"}}
-        return LenderClient({**config, "encryption": encryption} if encryption else config)
+        return RetryingClient({**config, "encryption": encryption} if encryption else config)
 
 
 def _checked_paths(history: LenderClient, arguments: dict[str, Any]) -> list[str]:

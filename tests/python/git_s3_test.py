@@ -92,6 +92,29 @@ def test_a_restore_changes_the_files_although_the_move_of_its_branch_is_not_conf
 
 
 @pytest.mark.integration
+def test_a_commit_and_a_restore_survive_broken_connections(minio, tmp_path):
+    def call(name: str, **arguments):
+        breaks = iter(range(4))  # more than the attempts of any S3 client
+
+        def break_connection(request, forward):
+            is_object = request.method == "PUT" and "/objects/" in request.path
+            return None if is_object and next(breaks, None) is not None else forward(request)
+
+        with S3Proxy(minio, break_connection) as proxy:
+            result = scenario("call", in_s3(proxy.url), tmp_path, name, {**COMMIT, **arguments})
+        assert next(breaks, None) is None and isinstance(result, dict), result
+        return result
+
+    file = tmp_path / "acme/f"
+    file.parent.mkdir()
+    file.write_text("old")
+    first = call("git_commit")["commit_oid"]
+    file.write_text("newer")
+    assert call("git_commit")["result"] == "created"
+    assert call("git_restore", source_commit=first)["written_paths"] == ["f"] and file.read_text() == "old"
+
+
+@pytest.mark.integration
 def test_a_bucket_that_cannot_be_written_safely_is_refused(minio, tmp_path):
     (tmp_path / "acme").mkdir()
     (tmp_path / "acme/f").write_text("x")

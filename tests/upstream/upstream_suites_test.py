@@ -104,8 +104,8 @@ SUITES = {
     ),
     "search": Suite(min_passed=80, min_mounting=80, patterns=["server/test_api_search.py"]),
 }
-# A read of a FIFO could block a server forever, so our module refuses it.
-DIFFERENCES = r"::test_read_fifo_range\["
+# A read of a FIFO could block a server forever, so our module refuses it. It also reserves the name .sync_log.json.
+DIFFERENCES = r"::test_read_fifo_range\[|::test_full_restore_preserves_frozen_files_for_reserved_name_user$"
 # Files that affect the results on upstream's module.
 BASELINE_INPUTS = (
     "requirements.txt",
