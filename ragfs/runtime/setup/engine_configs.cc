@@ -36,7 +36,9 @@ std::string find_installed_file(const std::string& name) {
     const std::filesystem::path module = std::filesystem::absolute(info.dli_fname, error);
     if (module.extension() == ".so" || module.filename().string().contains(".so.")) self = module;
   }
-  const std::filesystem::path directory = self.parent_path();
+  std::filesystem::path directory = self.parent_path();
+  // The extension is inside its Python package, and the search starts beside that package.
+  if (directory.filename() == "ragfs_python") directory = directory.parent_path();
   // In order: the build tree, the installed program, the installed library, the Python module in the build tree,
   // the program in a wheel that auditwheel has repaired.
   for (const auto& candidate : {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs",
