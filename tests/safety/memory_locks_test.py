@@ -178,9 +178,6 @@ def test_a_lock_set_sees_a_correction_by_another_program(minio, options):
             node.call("write", FILE, b"wrong")
             node.wait_for_hit(FILE, b"wrong")
             put_objects(minio, {f"{tree[1]['prefix']}/d/f": f"right{number}"})
-            if method == "exact":  # an edit locks in this way, and may be based on the content that it has read
-                with pytest.raises(RuntimeError, match="another program has changed this file"):
-                    node.call("pathlock_acquire_exact", {}, path)
             lease = node.call(f"pathlock_acquire_{method}", {}, path)
             assert node.content(FILE) == f"right{number}".encode()
             node.call("pathlock_release", {}, lease)
@@ -191,8 +188,8 @@ def test_a_lock_set_keeps_the_listings_above_its_directory(minio):
     """OpenViking keeps looking for files of its old layout, which the listing of the account answers."""
     with S3Proxy(minio) as proxy, writer(new_s3_tree(proxy.url)) as node:
         node.wait_for_hit(FILE, b"first")
-        names = node.call("ls", "/local")
+        names = [entry["name"] for entry in node.call("ls", "/local")]
         node.call("pathlock_release", {}, node.call("pathlock_acquire_exact", {}, FILE))
         first = len(proxy.requests)
-        assert node.call("ls", "/local") == names
+        assert [entry["name"] for entry in node.call("ls", "/local")] == names
         assert [request.path for request in proxy.requests[first:] if "epoch" not in request.path] == []

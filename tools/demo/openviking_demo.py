@@ -79,7 +79,9 @@ def without_times(answer):
     if isinstance(answer, list):
         return list(map(without_times, answer))
     if isinstance(answer, dict):
-        return {key: without_times(value) for key, value in answer.items() if key not in ("modTime", "timestamp_version")}
+        return {
+            key: without_times(value) for key, value in answer.items() if key not in ("modTime", "timestamp_version")
+        }
     return answer
 
 
