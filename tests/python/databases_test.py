@@ -28,7 +28,7 @@ def tree(module: Path, database: str, paths: list[str]) -> dict:
     results = call(module, calls)[1:]
     seen = {}
     for path, info, content in zip(paths, results[::2], results[1::2]):
-        metadata = {key: value for key, value in info.items() if key != "name"}
+        metadata = {key: value for key, value in info.items() if key not in ("name", "timestamp_version")}
         seen[path] = (metadata, content["error"] if isinstance(content, dict) else content)
     return seen
 
