@@ -124,6 +124,8 @@ class Subject:
             guide, ragfs_yaml = set_up_files(S3, work / "guide", self._proxy.endpoint, "", has_memory_locks=False)
             settings, storage, variables = guide | settings, guide["storage"], WITH_MODULE_FILE
             storage["agfs"]["s3"]["prefix"] = name
+            # No request waits for the guide's backup, but the proxy would count the mirror's reads as rounds.
+            del storage["agfs"]["backups"]
         if name in LOCK_PROVIDERS:
             storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
         if name == REPLICA:
