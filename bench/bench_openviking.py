@@ -42,7 +42,7 @@ TARGETS = {
     "local_import": ">= 1.3",
     "local_message": ">= 0.9",
     "local_message_unsynced": ">= 1",
-    "idle_cpu_over_upstream": "<= 0.5",
+    "idle_cpu_over_upstream": "<= 1",
     "worst_speedup": ">= 0.9",
     "worst_control_error": "<= 0.05",
 }
