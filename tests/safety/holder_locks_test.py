@@ -254,12 +254,14 @@ def start_real_module(store: Store) -> Peer:
     return store.start("upstream", mounts={"/local": mount})
 
 
+@pytest.mark.integration
 @on_disk_and_s3
 def test_a_race_with_the_real_module(store):
     """Nobody removes the tree, because the real module can overlook a removal (docs/internals/locks.md)."""
     race([start_real_module(store), store.start(release=RELEASE), store.start()], removes=False)
 
 
+@pytest.mark.integration
 @on_disk_and_s3
 def test_handoffs_to_and_from_the_real_module(store):
     real, ours, other = start_real_module(store), store.start(release=RELEASE), store.start()
