@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ctest_batches import run_tests
@@ -35,6 +35,7 @@ examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
   ./test store.          one group (a test program or a folder of tests/); builds only what that group needs
   ./test store.reclaim   the tests of that group with "reclaim" in their name
+  ./test dev store.      the same in the preset dev, which recompiles only the files that an edit affects
   ./test upstream        OpenViking's own tests on both modules, and its real server on ours
   ./test fuse            `ragfs mount` under git, fsx, pjdfstest and others; needs root, /dev/fuse and cargo
   ./test containers      the Dockerfiles and Compose files under Podman; needs root, and compiles RAGFS again
@@ -79,6 +80,7 @@ PARTS = {
     "release": Stage("debug", ("release",)),
     "extra": Stage("debug", ("full",)),
 }
+DEV = "dev"  # This word is no part of --full, because it only selects another build of the same tests.
 
 
 def parse_arguments(argv: list[str]) -> argparse.Namespace:
@@ -93,14 +95,14 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
         "words",
         nargs="*",
         metavar="PART|PATTERN",
-        help="a part, or a case-insensitive regular expression for test names and labels",
+        help="a part, the word dev, or a case-insensitive regular expression for test names and labels",
     )
     level = parser.add_mutually_exclusive_group()
     level.add_argument("--integration", action="store_true", help="run the second level")
     level.add_argument("--full", action="store_true", help="run everything at full length")
     parser.add_argument("--list", action="store_true", help="print the names of the selected tests")
     options = parser.parse_intermixed_args(argv)
-    options.patterns = [word for word in options.words if word not in PARTS]
+    options.patterns = [word for word in options.words if word not in (*PARTS, DEV)]
     try:
         for pattern in options.patterns:
             re.compile(pattern)
@@ -114,7 +116,11 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     elif options.full:
         options.stages = parts or list(PARTS.values())
     else:
-        options.stages = parts or (ALL_LEVELS if options.words else QUICK)
+        options.stages = parts or (ALL_LEVELS if options.patterns else QUICK)
+    if DEV in options.words:
+        if any(stage.preset != "debug" for stage in options.stages):
+            parser.error("dev has no sanitizer, and so cannot run all of this; use ./test dev PATTERN")
+        options.stages = [replace(stage, preset=DEV) for stage in options.stages]
     return options
 
 
@@ -236,7 +242,7 @@ def repeat_command(stage: Stage, test: dict) -> str:
     variables = [f"{key}={os.environ[key]}" for key in ("RAGFS_TEST_FULL", "RAGFS_STRESS_SEED") if key in os.environ]
     part = [] if stage.preset == "debug" else [stage.preset]
     if "release" in test["labels"]:
-        part = ["release"]
+        part.append("release")
     return shlex.join([*variables, "./test", *part, test["name"] + "$"])
 
 

@@ -100,6 +100,20 @@ def test_core_runs_first_and_only_failures_are_shown(build, run_wrapper):
     assert lines[-1] == "2 passed, 1 failed"
 
 
+def test_dev_selects_its_preset(build, run_wrapper):
+    (build / "dev").mkdir()
+    (build / "build" / "dev").symlink_to(build / "dev")
+    (build / "dev" / "tests").symlink_to(build / "tests")
+    (build / "dev" / "CTestTestfile.cmake").write_text("""
+        add_test(a.OnlyInDev false)
+        set_tests_properties(a.OnlyInDev PROPERTIES LABELS quick)
+    """)
+    for argv in (["dev"], ["dev", "a.only"]):
+        assert run_wrapper(*argv)[1][-2:] == ["  ./test dev 'a.OnlyInDev$'", "0 passed, 1 failed"]
+    with pytest.raises(SystemExit):
+        run_wrapper("dev", "tsan")
+
+
 def test_only_the_selected_groups_are_built(build):
     def targets(*patterns):
         return run_ctest.needed_targets(build, run_ctest.ALL_LEVELS[0], patterns)
