@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <filesystem>
 #include <fstream>
 #include <string>
 
@@ -36,14 +35,11 @@ std::string trace_text(const SearchResult& result) {
 
 void expect_row(std::string_view name, const std::string& ending) {
   const std::string start = fmt::format("| `{}` |", name);
-  for (const auto& file : std::filesystem::recursive_directory_iterator(source_file("docs"))) {
-    if (file.path().extension() != ".md") continue;
-    std::ifstream page(file.path());
-    for (std::string line; std::getline(page, line);) {
-      if (line.starts_with(start) && line.ends_with(ending)) return;
-    }
+  std::ifstream page(source_file("tests/model/README.md"));
+  for (std::string line; std::getline(page, line);) {
+    if (line.starts_with(start) && line.ends_with(ending)) return;
   }
-  ADD_FAILURE() << "the documents need the row\n" << start << " ... " << ending;
+  ADD_FAILURE() << "tests/model/README.md needs the row\n" << start << " ... " << ending;
 }
 
 std::vector<Scenario> scenarios_of_level(bool full) {
