@@ -63,6 +63,8 @@ struct WriteOptions {
   VersionCondition condition = {};
   CreationHints hints = {};
   CachedTarget cached = {};  // set by the library, for object stores only
+  // The permission bits that a whole-file write withholds from a new file in a local directory, as a umask would.
+  uint32_t mode_mask = 0;
 };
 
 // These only save work, so an implementation may ignore them.

@@ -46,6 +46,7 @@ struct S3Section {
   uint64_t part_bytes = 16ULL << 20;
   std::string server_side_encryption;  // "AES256", "aws:kms" or "aws:kms:dsse"; "" = the bucket's default
   std::string sse_kms_key_id;          // "" = the store's default key
+  bool is_anonymous = false;           // not in the file; requests are not signed, as for a public bucket
   // Not in the file: secrets that a program passes directly. They override the fields above and are never printed.
   std::string given_secret_access_key;
   std::string given_session_token;
@@ -413,6 +414,9 @@ struct Config {
   // False for a single command, which would exit before background work is useful. It then does not look for outside
   // changes (inotify, S3 scans), and does not check or repair backups in the background.
   bool is_long_running = true;
+  // The instances of one process share a cache only if this text is equal. A shared cache reads and changes the epoch
+  // record with the credentials of its first instance, so instances with different rights need different groups.
+  std::string cache_group;
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;

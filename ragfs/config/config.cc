@@ -170,7 +170,7 @@ class Validator {
     }
     const bool has_secret = !s3.secret_access_key_env.empty() || !s3.secret_access_key_file.empty();
     check_secret_source(field + "secret_access_key_env", s3.secret_access_key_env, s3.secret_access_key_file);
-    if (has_secret == s3.access_key_id.empty()) {
+    if (has_secret == s3.access_key_id.empty() && s3.given_secret_access_key.empty()) {
       add_problem(field + "access_key_id", "must be set together with secret_access_key_env or secret_access_key_file");
     }
   }

@@ -144,12 +144,13 @@ Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::
 
 Result<WriteResult> LocalBackend::write_from(const Context& ctx, PathView path, const DataSource& source,
                                              WriteFlag flag, const WriteOptions& options) {
+  const mode_t new_mode = kNewFileMode & ~options.mode_mask;
   return retry_stale(ctx, options.condition, [&](TrackedCall& call) {
-    Result<WriteResult> written = replacer_.write_from(call, path, source, flag);
+    Result<WriteResult> written = replacer_.write_from(call, path, source, flag, new_mode);
     // The free space that DeferredCloser checks does not show a user's quota, which its files may have used up.
     const bool is_over_quota =
         !written && written.error().sys_errno == EDQUOT && written.error().effect == Effect::none;
-    if (is_over_quota && closer_.stop()) return replacer_.write_from(call, path, source, flag);
+    if (is_over_quota && closer_.stop()) return replacer_.write_from(call, path, source, flag, new_mode);
     return written;
   });
 }

@@ -37,7 +37,7 @@ Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
   // As in upstream, '/' and non-ASCII characters are never escaped.
   std::erase_if(config.normalize_encoding_chars,
                 [](char c) { return c == '/' || static_cast<unsigned char>(c) >= 0x80; });
-  const bool keys_given = !config.access_key_id.empty();
+  const bool keys_given = !config.access_key_id.empty() || config.is_anonymous;  // its keys are empty
   const Result<AwsProfile> profile =
       read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); }, keys_given);
   RAGFS_RETURN_IF_ERROR(profile);

@@ -94,7 +94,8 @@ CacheCoreConfig core_config(const CacheConfig& cache) {
 std::string registry_key(const Config& config) {
   const CacheConfig& cache = config.cache;
   const std::string prefix = "storage.agfs.cache.";
-  std::string text = fmt::format("{} {}\n", enables_cache(cache), fmt::ptr(cache.custom_provider.get()));
+  std::string text =
+      fmt::format("{} {} {}\n", enables_cache(cache), fmt::ptr(cache.custom_provider.get()), config.cache_group);
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
     if (!path.starts_with(prefix)) return;
     const std::string key = path.substr(prefix.size());

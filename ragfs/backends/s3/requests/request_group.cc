@@ -204,7 +204,9 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
     headers.emplace_back("content-type", "application/xml");
   }
   const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
-  headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
+  if (!config.is_anonymous) {
+    headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
+  }
   if (pending.request.method == "GET" || pending.request.method == "HEAD") {
     // For proxies. These are not signed, because a proxy may change them.
     headers.emplace_back("cache-control", "no-cache");
