@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-# Times every call of our Python module against upstream's, on a disk and on S3, and prints the slowest rows first.
+# Times each method that our module owns against upstream's, on a disk and on S3, and prints the slowest rows first.
 """A ratio is upstream's time over ours. Upstream never syncs, so the ratio of a write on a disk is that of
 `durability: none`, and the default stands beside it. A cold call is the first of a new process; the kernel's page cache
 is warm. calls_scenarios.py has the work of each row.
@@ -177,7 +177,7 @@ def print_rows(rows: Rows) -> None:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run calls", description=__doc__)
     parser.add_argument("--quick", action="store_true", help=f"fewer rounds, and {QUICK_S3_TREE} files on S3")
-    parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*' or 's3.git'")
+    parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*' or 's3.async'")
     parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 3 on a disk and 1 on S3")
     parser.add_argument("--list", action="store_true", help="print the scenarios that --only selects from")
     return parser.parse_args()

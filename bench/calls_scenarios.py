@@ -6,18 +6,18 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from calls_sites import BASE, CTX, Site
+from harness.openviking_environment import RELEASE
 
 SIZES = {"1KB": 1000, "100KB": 100_000, "10MB": 10_000_000}
 DIRECTORY_FILES = 100
 WAITING_MESSAGES = 2000
 PAUSE_S = 1.1  # longer than the cache trusts a local file without a check for new hard links
 RARE = "rare words"  # one line of each directory and of each large file has them
-AUTHOR = {"branch": "main", "author_name": "bench", "author_email": "bench@example.com"}
 NOT_TIMED = {
     "only at OpenViking's start or stop": "mount unmount close",
     "upstream only raises an error": "load_plugin unload_plugin digest",
@@ -283,24 +283,26 @@ def queue(site: Site) -> None:
     site.time("messages", client.read, f"{name}/messages")
 
 
-def git(site: Site) -> None:
-    """Each round has an account of its own, so that all histories are equally long."""
-    client, account = site.client, site.new_directory().rpartition("/")[2]
-    ctx, top = {"account_id": account}, f"/local/{account}/resources"
-    client.ensure_parent_dirs(f"{top}/file", ctx=ctx)
-    for number in range(min(DIRECTORY_FILES, 4 * site.repeats)):
-        client.write(f"{top}/f{number}.md", text(1000 + number), ctx=ctx)
-    first = site.time("first_commit", client.git_commit, account=account, message="first", **AUTHOR)["commit_oid"]
-    for number in range(3):
-        client.write(f"{top}/f{number}.md", text(500 + number), ctx=ctx)
-        site.time("commit", client.git_commit, account=account, message="next", **AUTHOR)
-    assert len(site.time_again("log", client.git_log, account=account, branch="main", limit=20)) == 4
-    site.time_again("show", client.git_show, account=account, target_ref="main", path="resources/f0.md")
-    changed = site.time_again(
-        "diff", client.git_diff_paths, account=account, base=first, head="main", paths=["resources"]
-    )
-    assert len(changed) == 3, changed
-    site.time("restore", client.git_restore, account=account, source_commit=first, **AUTHOR)
+def awaited(site: Site) -> None:
+    """Calls from a coroutine. For a module without `*_async` methods, OpenViking sends the plain one to a thread."""
+    path, directory = f"{BASE}/sized/1KB/file.md", site.new_directory()
+    calls = {
+        "read": (path,),
+        "stat": (path,),
+        "ls": (f"{BASE}/sized/1KB",),
+        "write": (f"{directory}/file.md", text(1000)),
+    }
+
+    async def play() -> None:
+        for method, arguments in calls.items():
+            in_thread = partial(asyncio.to_thread, getattr(site.client, method))
+            call = getattr(site.client, f"{method}_async", in_thread)
+            await call(*arguments, ctx=CTX)
+            for _ in range(site.repeats):
+                with site.timed(method):
+                    await call(*arguments, ctx=CTX)
+
+    asyncio.run(play())
 
 
 def status(site: Site) -> None:
@@ -334,7 +336,7 @@ def on_any_storage(large_tree: int) -> Iterator[Scenario]:
     yield Scenario("directory", whole_directory, writes=True)
     yield Scenario("acquire", acquire, writes=True)
     yield Scenario("lease", lease, writes=True)
-    yield Scenario("git", git, writes=True)
+    yield Scenario("async", awaited, writes=True)
 
 
 def on_a_disk(large_tree: int) -> Iterator[Scenario]:
@@ -343,5 +345,6 @@ def on_a_disk(large_tree: int) -> Iterator[Scenario]:
     for kind in ("tree", "glob", "grep"):
         yield Scenario(f"{kind}_after_pause.{large_tree}", traverse_after_pause, (kind, large_tree), files=large_tree)
     yield Scenario("read_in_threads", read_in_threads)
-    yield Scenario("queue", queue, writes=True)
+    if RELEASE <= (0, 5, 2):  # With later releases, both sides would run upstream's queues.
+        yield Scenario("queue", queue, writes=True)
     yield Scenario("status", status)

@@ -10,7 +10,7 @@ import os
 import sys
 import time
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -51,6 +51,15 @@ class Site:
         self.timing.value = False
         self.intervals.setdefault(step, []).append((start_ns, end_ns))
         return value
+
+    @contextlib.contextmanager
+    def timed(self, step: str) -> Iterator[None]:
+        """Like time(), for a block with an `await`. It adds more to the time, so time() does not use it."""
+        self.timing.value = True
+        start_ns = time.monotonic_ns()
+        yield
+        self.intervals.setdefault(step, []).append((start_ns, time.monotonic_ns()))
+        self.timing.value = False
 
     def time_again(self, step: str, call: Callable[..., Value], *arguments: Any, **named: Any) -> Value:
         """Makes the call once, and then times its repetitions for about 20 ms."""
@@ -119,18 +128,16 @@ def import_openviking() -> None:
 
 
 class SiteProcess(contextlib.AbstractContextManager["SiteProcess"]):
-    """`home` gets the workspace. `s3` has the connection to a bucket for the files and snapshots, or is None."""
+    """`home` gets the workspace. `s3` has the connection to a bucket for the files, or is None."""
 
     def __init__(self, module: Path, home: Path, repeats: int, s3: dict[str, Any] | None) -> None:
         self._timing = multiprocessing.RawValue(ctypes.c_bool)
         self._arguments = module, home, repeats, self._timing
         self._executor: ProcessPoolExecutor | None = None
         storage: dict[str, Any] = {"workspace": str(home)}
-        git: dict[str, Any] = {"enabled": True}
         if s3:
             storage["agfs"] = {"backend": "s3", "s3": {**s3, "use_ssl": False}}
-            git |= {"backend": "s3", "s3": {**s3, "prefix": f"{s3['prefix']}-git"}}
-        (home / "ov.conf").write_text(json.dumps({"storage": storage, "git": git, "log": {"level": "ERROR"}}))
+        (home / "ov.conf").write_text(json.dumps({"storage": storage, "log": {"level": "ERROR"}}))
 
     def __exit__(self, *_error: object) -> None:
         self.stop()

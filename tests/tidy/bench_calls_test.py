@@ -1,4 +1,4 @@
-"""`bench/run calls` times every method of the Python module, and its result can be shown."""
+"""`bench/run calls` times every method that the Python module owns, and its result can be shown."""
 
 import ast
 import re
@@ -32,7 +32,7 @@ def test_a_write_is_compared_without_syncs_and_shown_with_them():
     times = {"upstream": [2e-6, 4e-6, 6e-6], "unsynced": [4e-6, 8e-6, 12e-6], "default": [1e-3] * 3}
     slow = bench_calls.summarize({name: Samples(rounds) for name, rounds in times.items()})
     assert slow == {"ratio": 0.5, "spread": [0.5, 0.5], "us": 8, "upstream_us": 4, "synced_us": 1000}
-    rows = {"disk.rm.1KB": slow, "s3.git.log": slow | {"ratio": 3, "rounds": 1}}
+    rows = {"disk.rm.1KB": slow, "s3.async.ls": slow | {"ratio": 3, "rounds": 1}}
     keys = bench_calls.headline(rows)
     assert (keys["rm"], keys["append"], keys["rows_behind"]) == (0.5, None, 1)
     rows["disk.rm.10MB"] = slow | {"ratio": 2.5}
