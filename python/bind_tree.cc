@@ -15,6 +15,7 @@
 
 #include "python/convert.h"
 #include "python/gil.h"
+#include "python/tree_reports.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/result_macros.h"
@@ -161,6 +162,16 @@ class BoundTree {
                       py::str("/"));
   }
 
+  py::dict stats() const { return tree_stats(*instance_); }
+  py::list mounts() const { return tree_mounts(*instance_); }
+
+  void require_revalidation(const py::str& name) {
+    const Path path = tree_path_of(name);
+    without_gil([&] {
+      if (const CacheManager* cache = instance_->cache()) cache->commands().require_revalidation(path);
+    });
+  }
+
   // --- Reading ---
 
   py::object read(const py::str& name, uint64_t offset, uint64_t size) {
@@ -271,17 +282,21 @@ class BoundTree {
     return mount && mount->file_system->traits().costs.streams_writes;
   }
 
-  void write(const py::str& name, const py::buffer& data, bool must_be_new) {
+  // If `version` is not empty, this and write_from() replace only that version of the file, and else raise ESTALE.
+  void write(const py::str& name, const py::buffer& data, bool must_be_new, const std::string& version,
+             uint32_t mode_mask) {
     const WriteData bytes(data);
     creating(name, [&](const Context& ctx, PathView path) {
-      return fs().write(ctx, path, bytes.view(), 0, must_be_new ? WriteFlag::create_new : WriteFlag::create);
+      return fs().write(ctx, path, bytes.view(), 0, must_be_new ? WriteFlag::create_new : WriteFlag::create,
+                        write_options(path, version, mode_mask));
     });
   }
 
-  void write_from(const py::str& name, int fd, bool must_be_new) {
+  void write_from(const py::str& name, int fd, bool must_be_new, const std::string& version, uint32_t mode_mask) {
     const DataSource source = value_or_os_error(source_of_descriptor(fd), name);
     creating(name, [&](const Context& ctx, PathView path) {
-      return fs().write_from(ctx, path, source, must_be_new ? WriteFlag::create_new : WriteFlag::create);
+      return fs().write_from(ctx, path, source, must_be_new ? WriteFlag::create_new : WriteFlag::create,
+                             write_options(path, version, mode_mask));
     });
   }
 
@@ -294,10 +309,10 @@ class BoundTree {
     creating(name, [&](const Context& ctx, PathView path) { return fs().touch(ctx, path); });
   }
 
-  void mkdir(const py::str& name, bool with_parents) {
+  void mkdir(const py::str& name, bool with_parents, uint32_t mode) {
     const auto make = [&](const Context& ctx, PathView path) -> Result<void> {
       if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
-      return fs().mkdir(ctx, path, kDefaultDirMode);
+      return fs().mkdir(ctx, path, mode);
     };
     if (with_parents) {
       creating(name, make);
@@ -355,6 +370,16 @@ class BoundTree {
   FileSystem& fs() { return instance_->fs(); }
   IndexGuard guard(uint8_t accepted_risk) { return {*instance_, static_cast<IndexRisk>(accepted_risk)}; }
 
+  WriteOptions write_options(PathView path, const std::string& version, uint32_t mode_mask) const {
+    WriteOptions options{.mode_mask = mode_mask};
+    if (version.empty()) return options;
+    const Result<Mount> mount = instance_->table().mount_of(path);
+    if (mount && mount->file_system->traits().guarantees.checks_file_conditions()) {
+      options.condition = VersionCondition::equals(version);
+    }
+    return options;
+  }
+
   // Whether the reads at or below `path` ask the storage.
   bool checks_content_at(PathView path) const {
     const auto checks = [&](const Mount& mount) { return instance_->checks_content(mount.path); };
@@ -403,7 +428,10 @@ class BoundTree {
 std::unique_ptr<BoundTree> make_bound_tree(const py::str& root, const py::str& config, const std::string& cache,
                                            const py::str& cache_dir, const std::string& cache_size,
                                            std::optional<bool> exclusive, std::optional<int64_t> content_revalidate_ms,
-                                           const std::string& durability, double timeout_s, bool bypass_cache) {
+                                           const std::string& durability, double timeout_s, bool bypass_cache,
+                                           std::optional<bool> shared, const py::str& endpoint_url, const py::str& key,
+                                           const py::str& secret, const py::str& token, const py::str& profile,
+                                           bool anon) {
   constexpr double kMaxTimeoutS = 86'400;
   if (std::isnan(timeout_s) || timeout_s < 0 || timeout_s > kMaxTimeoutS) {
     throw py::value_error("timeout must be between 0 (no limit) and 86400 seconds");
@@ -418,7 +446,14 @@ std::unique_ptr<BoundTree> make_bound_tree(const py::str& root, const py::str& c
                           .cache = {.url = cache, .size_bytes = cache_bytes, .directory = name_bytes(cache_dir)},
                           .exclusive = exclusive,
                           .content_revalidate_ms = content_revalidate_ms,
-                          .durability = durability};
+                          .durability = durability,
+                          .shared = shared,
+                          .s3 = {.endpoint_url = name_bytes(endpoint_url),
+                                 .key = name_bytes(key),
+                                 .secret = name_bytes(secret),
+                                 .token = name_bytes(token),
+                                 .profile = name_bytes(profile),
+                                 .anon = anon}};
   return std::make_unique<BoundTree>(choice, timeout_s, bypass_cache);
 }
 
@@ -428,10 +463,14 @@ void bind_tree(py::module_& module) {
   using py::arg;
   py::class_<BoundTree>(module, "_Tree")
       .def(py::init(&make_bound_tree), arg("root"), arg("config"), arg("cache"), arg("cache_dir"), arg("cache_size"),
-           arg("exclusive"), arg("content_revalidate_ms"), arg("durability"), arg("timeout"), arg("bypass_cache"))
+           arg("exclusive"), arg("content_revalidate_ms"), arg("durability"), arg("timeout"), arg("bypass_cache"),
+           arg("shared"), arg("endpoint_url"), arg("key"), arg("secret"), arg("token"), arg("profile"), arg("anon"))
       .def_static("default_config", [] { return name_object(config_file_of({})); })
       .def("warnings", &BoundTree::warnings)
       .def("close", &BoundTree::close)
+      .def("stats", &BoundTree::stats)
+      .def("mounts", &BoundTree::mounts)
+      .def("require_revalidation", &BoundTree::require_revalidation, arg("path"))
       .def("read", &BoundTree::read, arg("path"), arg("offset"), arg("size"))
       .def("read_many", &BoundTree::read_many, arg("paths"))
       .def("read_start", &BoundTree::read_start, arg("path"), arg("size"))
@@ -441,11 +480,13 @@ void bind_tree(py::module_& module) {
       .def("entries", &BoundTree::entries, arg("path"))
       .def("entries_below", &BoundTree::entries_below, arg("path"), arg("levels"), arg("is_checked"))
       .def("streams_writes", &BoundTree::streams_writes, arg("path"))
-      .def("write", &BoundTree::write, arg("path"), arg("data"), arg("must_be_new"))
-      .def("write_from", &BoundTree::write_from, arg("path"), arg("fd"), arg("must_be_new"))
+      .def("write", &BoundTree::write, arg("path"), arg("data"), arg("must_be_new"), arg("version") = py::bytes(),
+           arg("mode_mask") = 0)
+      .def("write_from", &BoundTree::write_from, arg("path"), arg("fd"), arg("must_be_new"),
+           arg("version") = py::bytes(), arg("mode_mask") = 0)
       .def("append", &BoundTree::append, arg("path"), arg("data"))
       .def("touch", &BoundTree::touch, arg("path"))
-      .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"))
+      .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"), arg("mode") = kDefaultDirMode)
       .def("check_removal", &BoundTree::check_removal, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))

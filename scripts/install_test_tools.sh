@@ -69,8 +69,18 @@ install_from_pypi() {
 }
 
 install_venv() { install_from_pypi build/venv '^[^#]'; }
-install_fsspec() { install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt; }
 install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
+
+# The tests put build/fsspec/oldest on PYTHONPATH to run with the oldest fsspec that the wheel allows.
+install_fsspec() {
+  install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt
+  local folder=build/fsspec/oldest version
+  version=$(grep -oP 'fsspec>=\K[0-9.]+' pyproject.toml)
+  [[ -d $folder/fsspec-$version.dist-info ]] && return
+  rm -rf "$folder"
+  build/fsspec/bin/python3 -I -m pip install --quiet --disable-pip-version-check --no-compile --no-deps \
+    --target "$folder" "fsspec==$version"
+}
 
 # Delete the folder to get a newer release.
 install_openviking() { install_from_pypi build/openviking-newest . scripts/newest_openviking.txt; }

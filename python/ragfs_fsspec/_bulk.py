@@ -1,13 +1,12 @@
 """Chooses the files of a call that takes patterns, lists or directories, and works on them concurrently.
 
-The rules are those of fsspec, with one addition: a name that exists is never a pattern, even if it contains [, * or ?.
+The rules are those of fsspec, except that _names.pattern_in() decides which names are patterns.
 Thread safety: no shared state.
 """
 
 import collections
 import contextlib
 import errno
-import glob
 import itertools
 import math
 import os
@@ -19,6 +18,8 @@ from typing import Any, TypeVar
 
 from fsspec import AbstractFileSystem
 from fsspec.utils import other_paths, stringify_path
+
+from ragfs_fsspec import _names
 
 THREADS = 32
 BATCH_SIZE = 1024  # bounds the waiting tasks
@@ -42,16 +43,20 @@ def checked(fs: AbstractFileSystem) -> AbstractFileSystem:
     return fs._checked() if hasattr(fs, "_checked") else fs
 
 
-def is_pattern(fs: AbstractFileSystem, path: str) -> bool:
-    return glob.has_magic(path) and not checked(fs).exists(path)
+def pattern_of(fs: AbstractFileSystem, path: str, is_removed: bool = False) -> str | None:
+    return _names.pattern_in(fs._strip_protocol(path), lambda start: checked(fs).exists(start), is_removed)
 
 
-def expand(fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None) -> list[str]:
+def expand(
+    fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None, is_removed: bool = False
+) -> list[str]:
     """Returns the sorted paths that `paths` name. A missing name is included, so that its use reports it."""
-    return list(_types_of(fs, paths, recursive, maxdepth))
+    return list(_types_of(fs, paths, recursive, maxdepth, is_removed))
 
 
-def _types_of(fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None) -> dict[str, str | None]:
+def _types_of(
+    fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None, is_removed: bool
+) -> dict[str, str | None]:
     """Like expand(), with the type of each path that a listing has shown."""
     if maxdepth is not None and maxdepth < 1:
         raise ValueError("maxdepth must be at least 1")
@@ -59,9 +64,9 @@ def _types_of(fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: i
     for path in map(fs._strip_protocol, as_list(paths)):
         tops: dict[str, dict[str, Any]] = {path: {}}
         depth = maxdepth
-        if is_pattern(fs, path):
+        if pattern := pattern_of(fs, path, is_removed):
             # The pattern's own level counts towards the depth.
-            tops, depth = fs.glob(path, maxdepth=maxdepth, detail=True), None if maxdepth is None else maxdepth - 1
+            tops, depth = fs.glob(pattern, maxdepth=maxdepth, detail=True), None if maxdepth is None else maxdepth - 1
         found.update(tops)
         if recursive and depth != 0:
             for top in tops:
@@ -78,13 +83,14 @@ def pairs(
     target: Names,
     recursive: bool,
     maxdepth: int | None,
+    is_removed: bool = False,
 ) -> list[tuple[str, str]]:
     """Returns the source and the target of each file or directory that a copy creates."""
     given, targets = as_list(source), [target_fs._strip_protocol(path) for path in as_list(target)]
     if is_list(source) and is_list(target):
         return list(zip(map(source_fs._strip_protocol, given), targets, strict=True))
     source_fs = checked(source_fs)
-    types = _types_of(source_fs, source, recursive, maxdepth)
+    types = _types_of(source_fs, source, recursive, maxdepth, is_removed)
     sources = list(types)
     if not is_list(source) and (not recursive or maxdepth is not None):
         sources = [path for path in sources if types[path] != "directory"]
@@ -93,10 +99,10 @@ def pairs(
         return list(zip(sources, targets, strict=True))
     if is_list(source) or not sources:
         return list(zip(sources, other_paths(sources, targets[0], flatten=True)))
-    if is_pattern(source_fs, given[0]):
+    if pattern_of(source_fs, given[0], is_removed):
         keeps_name = len(sources) == 1
     else:
-        keeps_name = not given[0].endswith("/") and is_directory_target(target_fs, as_list(target)[0])
+        keeps_name = not _names.means_contents(given[0]) and is_directory_target(target_fs, as_list(target)[0])
     return list(zip(sources, other_paths(sources, targets[0], exists=keeps_name)))
 
 

@@ -12,7 +12,7 @@ import os
 import posixpath
 import shutil
 import stat
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from datetime import datetime, timezone
 from typing import IO, TYPE_CHECKING, Any, BinaryIO, Literal, TextIO, overload
 
@@ -24,17 +24,19 @@ from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.utils import stringify_path
 
-from ragfs_fsspec import _bulk, _trees
+from ragfs_fsspec import _bulk, _copies, _downloads, _names, _privacy, _trees
 from ragfs_fsspec._bulk import Name, Names
 from ragfs_fsspec._files import (
     BLOCK_BYTES,
     MAX_READ_BYTES,
+    BlockCachedReader,
     CompressingWriter,
     Reader,
     TextWriter,
     Writer,
     WriteTransaction,
 )
+from ragfs_fsspec._names import ancestors as _ancestors
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -65,10 +67,12 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     root: a directory, s3://BUCKET/PREFIX, sqlite:FILE, postgres://... or mysql://...
     config: instead of root, a ragfs.yaml or an ov.conf. Without both, $RAGFS_CONFIG or ./ragfs.yaml is used.
+    endpoint_url, key, secret, token, profile, anon: with an s3:// root, as in s3fs. They precede the environment.
     cache: with root, the URL of a Redis server that holds the cache.
     cache_dir: with root, a directory for the cache on disk.
     cache_size: with root, the size of the cache in cache_dir, or else in memory, in bytes or like "2GiB".
     exclusive: whether only RAGFS changes the bucket or the database.
+    shared: whether every call asks the storage, so that listings also show the changes of other programs at once.
     content_revalidate_ms: how long cached content of S3 or a database is served without a check; 0 by default.
     durability: "sync" (the default), "atomic" or "none".
     timeout: the time limit of each read or change, in seconds; 0 means no limit.
@@ -89,10 +93,17 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         root: Name | None = None,
         *,
         config: Name | None = None,
+        endpoint_url: str | None = None,
+        key: str | None = None,
+        secret: str | None = None,
+        token: str | None = None,
+        profile: str | None = None,
+        anon: bool = False,
         cache: str | None = None,
         cache_dir: Name | None = None,
         cache_size: int | str | None = None,
         exclusive: bool | None = None,
+        shared: bool | None = None,
         content_revalidate_ms: int | None = None,
         durability: Literal["sync", "atomic", "none"] | None = None,
         timeout: float = 0,
@@ -103,21 +114,34 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     ) -> None:
         if unknown := sorted(ignored.keys() - IGNORED_OPTIONS):
             raise TypeError(f"unknown option {unknown[0]!r}; help(ragfs_fsspec.RagfsFileSystem) lists the options")
-        # pybind11 would quote all arguments in its TypeError, and a URL may contain a password.
-        if not isinstance(bypass_cache, bool) or not isinstance(exclusive, bool | None):
-            raise TypeError("exclusive and bypass_cache must be True or False")
-        if content_revalidate_ms is not None:
-            if type(content_revalidate_ms) is not int:
-                raise TypeError("content_revalidate_ms must be an integer")
-            if not 0 <= content_revalidate_ms <= 86_400_000:
-                raise ValueError("content_revalidate_ms must be between 0 and 86400000")
-        if not isinstance(accept_stale_index, bool) or not isinstance(accept_lost_acls, bool):
-            raise TypeError("accept_stale_index and accept_lost_acls must be True or False")
+        access = {"endpoint_url": endpoint_url, "key": key, "secret": secret, "token": token, "profile": profile}
+        flags = {"exclusive": exclusive, "shared": shared, "anon": anon, "bypass_cache": bypass_cache}
+        flags |= {"accept_stale_index": accept_stale_index, "accept_lost_acls": accept_lost_acls}
+        _trees.check_types(content_revalidate_ms, flags, access)
         super().__init__(use_listings_cache=False)
-        self._accepted_risk = 2 if accept_lost_acls else int(accept_stale_index)  # an IndexRisk of index_guard.h
+        self._accepted_risk = 2 if accept_lost_acls else int(bool(accept_stale_index))  # an IndexRisk of index_guard.h
         texts = ("" if value is None else str(value) for value in (root, config, cache, cache_dir, cache_size))
-        options = (*texts, exclusive, content_revalidate_ms, str(durability or ""), float(timeout or 0), bypass_cache)
-        self._tree = _trees.shared_tree(_trees.TreeOptions._make(options))
+        options = (*texts, exclusive, content_revalidate_ms, str(durability or ""), float(timeout or 0))
+        more = (bool(bypass_cache), shared, *(value or "" for value in access.values()), bool(anon))
+        self._tree = _trees.shared_tree(_trees.TreeOptions._make(options + more))
+
+    def to_dict(self, *, include_password: bool = True) -> dict[str, Any]:
+        """By default, this and to_json() include the secrets, because from_json() needs them to open the tree."""
+        options: dict[str, Any] = super().to_dict(include_password=include_password)
+        return options if include_password else _trees.without_secrets(options)
+
+    def stats(self) -> dict[str, Any]:
+        """Returns the cache's `hits` and `misses`, the `requests` to the storage, and the coordination `mode`.
+
+        The counts include all objects with equal options. `coordination` has the mode of each mount, with its reason.
+        """
+        stats = self._tree.stats()
+        modes = [status["mode"] for status in stats["coordination"].values()] or ["off"]
+        return stats | {"mode": "revalidate" if "revalidate" in modes else modes[0]}
+
+    def invalidate_cache(self, path: Name | None = None) -> None:
+        """Makes later calls of this process see what other programs have changed at and below `path`."""
+        self._tree.require_revalidation(self._strip_protocol(path or "/"))
 
     @classmethod
     def clear_instance_cache(cls) -> None:
@@ -128,12 +152,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(item) for item in path]
-        text = path if isinstance(path, str) else stringify_path(path)
-        text = "/" + text.removeprefix("ragfs://").strip("/")
-        if "//" in text or "/." in text:
-            # ".." stays, so that the module refuses it, as it does for the command.
-            text = "/" + "/".join(part for part in text.split("/") if part not in ("", "."))
-        return text
+        return _names.tree_path(path if isinstance(path, str) else stringify_path(path))
 
     # --- Metadata ---
 
@@ -143,7 +162,9 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         view.__dict__ = {**self.__dict__, "_is_checked": True}
         return view
 
-    def info(self, path: Name, **_: object) -> Info:
+    def info(self, path: Name, refresh: bool = False, **_: object) -> Info:
+        if refresh:
+            self.invalidate_cache(path)
         return self._tree.info(self._strip_protocol(path), self._is_checked)
 
     def _type_of(self, path: Name) -> str | None:
@@ -153,7 +174,9 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         except ABSENT:
             return None
 
-    def exists(self, path: Name, **_: object) -> bool:
+    def exists(self, path: Name, refresh: bool = False, **_: object) -> bool:
+        if refresh:
+            self.invalidate_cache(path)
         return self._type_of(path) is not None
 
     def isdir(self, path: Name) -> bool:
@@ -186,24 +209,35 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
                         entry.update(target, islink=True)
         return entries
 
+    def _spelled_like(self, path: Name, entries: list[Info]) -> list[Info]:
+        if respell := _names.spelled_like(stringify_path(path), self._strip_protocol(path)):
+            for entry in entries:
+                entry["name"] = respell(entry["name"])
+        return entries
+
     @overload
-    def ls(self, path: Name, detail: Literal[True] = True, **_: object) -> list[Info]: ...
+    def ls(self, path: Name, detail: Literal[True] = True, refresh: bool = False, **_: object) -> list[Info]: ...
     @overload
-    def ls(self, path: Name, detail: Literal[False], **_: object) -> list[str]: ...
-    def ls(self, path: Name, detail: bool = True, **_: object) -> list[Info] | list[str]:
+    def ls(self, path: Name, detail: Literal[False], refresh: bool = False, **_: object) -> list[str]: ...
+    def ls(self, path: Name, detail: bool = True, refresh: bool = False, **_: object) -> list[Info] | list[str]:
+        if refresh:
+            self.invalidate_cache(path)
         try:
             entries = self._tree.entries(self._strip_protocol(path))
         except NotADirectoryError:
             entries = [self.info(path)]
         entries.sort(key=lambda entry: entry["name"])
-        return self._follow_links(entries) if detail else [entry["name"] for entry in entries]
+        entries = self._spelled_like(path, self._follow_links(entries) if detail else entries)
+        return entries if detail else [entry["name"] for entry in entries]
 
     def find(
-        self, path: Name, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **_: object
+        self, path: Name, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **options: object
     ) -> Any:
         """Returns the sorted paths at and below `path`, or with `detail` a dict of their info()."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
+        if options.get("refresh"):
+            self.invalidate_cache(path)
         entries: list[Info] = []
         with contextlib.suppress(*ABSENT):
             with contextlib.suppress(NotADirectoryError):
@@ -211,6 +245,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
                 entries = self._follow_links(below)
             if withdirs or not entries:
                 entries.append(self.info(path))
+        entries = self._spelled_like(path, entries)
         found = {entry["name"]: entry for entry in entries if withdirs or entry["type"] != "directory"}
         return {name: found[name] for name in sorted(found)} if detail else sorted(found)
 
@@ -264,12 +299,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             raise
 
     def _open(
-        self, path: str, mode: str = "rb", block_size: object = None, autocommit: bool = True, **_: object
+        self, path: str, mode: str = "rb", block_size: object = None, autocommit: bool = True, **options: object
     ) -> Reader | Writer:
         path = self._strip_protocol(path)
         if mode == "rb":
             is_size = isinstance(block_size, int) and block_size > 0  # fsspec also passes 0 and "default"
-            return Reader(self, self._tree, path, block_size if is_size else BLOCK_BYTES)  # type: ignore[arg-type]
+            # Only blockcache:: passes cache_type to this method.
+            kind = BlockCachedReader if "cache_type" in options else Reader
+            return kind(self, self._tree, path, block_size if is_size else BLOCK_BYTES)  # type: ignore[arg-type]
         if mode not in ("wb", "ab", "xb"):
             raise io.UnsupportedOperation(f"{path}: the mode must be r, w, a or x, optionally with b or t")
         return Writer(self, self._tree, path, mode, autocommit)
@@ -286,7 +323,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     def cat(self, path: Names, recursive: bool = False, on_error: str = "raise", **options: Any) -> Any:
         """Returns the bytes of one file, or for a list, a pattern or a directory a dict of them by path."""
-        if not _bulk.is_list(path) and not recursive and not _bulk.is_pattern(self, stringify_path(path)):
+        if not _bulk.is_list(path) and not recursive and not _bulk.pattern_of(self, stringify_path(path)):
             return self.cat_file(stringify_path(path), **options)
         paths = self.expand_path(path, recursive, options.get("maxdepth"))
         start, end = options.get("start"), options.get("end")
@@ -372,19 +409,22 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         self._tree.remove(self._strip_protocol(path), False, self._accepted_risk)
 
     def rm(self, path: Names, recursive: bool = False, maxdepth: int | None = None) -> None:
-        if "" in _bulk.as_list(path):
-            raise os_error(errno.ENOENT, "")  # an unset variable must not empty the tree
+        self._refuse_empty_name(path)
         if recursive and maxdepth is None:
-            names = set(self.expand_path(path))
+            names = set(_bulk.expand(self, path, False, None, is_removed=True))
             outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
             self._check_removals(outermost, recursive=True)
             list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), outermost))
             return
-        names = set(self.expand_path(path, recursive, maxdepth))
+        names = set(_bulk.expand(self, path, recursive, maxdepth, is_removed=True))
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
         self._check_removals(sorted(names - {"/"}), recursive=False)
         list(_bulk.concurrently(self.rm_file, sorted(names - directories)))
         self._remove_emptied(directories)
+
+    def _refuse_empty_name(self, paths: Names) -> None:
+        if "" in _bulk.as_list(paths):
+            raise _names.empty_name_error(has_entries=bool(self._checked().find("/", 1, withdirs=True)[1:]))
 
     def _check_removals(self, names: list[str], recursive: bool) -> None:
         """A refusal says that nothing was changed, so it must precede the first removal."""
@@ -400,18 +440,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     def cp_file(self, path1: Name, path2: Name, **_: object) -> None:
         self._check_copy(path1, path2)
-        self._copy(path1, path2)
+        _copies.copy_one(self, self._strip_protocol(path1), self._strip_protocol(path2))
 
     def _check_copy(self, path1: Name, path2: Name) -> None:
         self._tree.check_index(self._strip_protocol(path1), self._strip_protocol(path2), False, self._accepted_risk)
-
-    def _copy(self, path1: Name, path2: Name) -> None:
-        try:
-            self._tree.copy(self._strip_protocol(path1), self._strip_protocol(path2))
-        except IsADirectoryError:
-            if not self._checked().isdir(path1):
-                raise os_error(errno.EISDIR, self._strip_protocol(path2)) from None
-            self.makedirs(path2, exist_ok=True)
 
     def copy(
         self,
@@ -423,61 +455,18 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         **_: object,
     ) -> None:
         """With on_error="ignore", a missing source is skipped."""
+        ignored = _privacy.directories_above(self._strip_protocol(_bulk.as_list(path1)))
 
         def copy_one(source: str, target: str, **_: object) -> None:
             with contextlib.suppress(FileNotFoundError) if on_error == "ignore" else contextlib.nullcontext():
-                self._copy(source, target)
+                _copies.copy_one(self, source, target, ignored)
 
         _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one, self._check_copy)
 
     def mv(self, path1: Names, path2: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> None:
         """Renames a file or a directory. Only between two mounts is it copied."""
-        sources, targets = _bulk.as_list(path1), _bulk.as_list(path2)
-        if "" in sources:
-            raise os_error(errno.ENOENT, "")
-        is_one_name = not _bulk.is_list(path1) and not _bulk.is_list(path2) and not _bulk.is_pattern(self, sources[0])
-        if is_one_name and maxdepth is None:
-            source, target = self._strip_protocol(sources[0]), self._strip_protocol(targets[0])
-            # As in a copy, "directory/" stands for the contents of the directory.
-            is_contents = sources[0].endswith("/") and self._checked().isdir(source)
-            if not is_contents and source != target and _bulk.is_directory_target(self, targets[0]):
-                target = posixpath.join(target, posixpath.basename(source))
-            if not is_contents or not self._checked().exists(target):
-                self._check_move(source, target)
-                self._move(source, target)
-                return
-        moves = _bulk.pairs(self, path1, self, path2, recursive or is_one_name, maxdepth)
-        if sources and not moves:
-            raise OSError(errno.EISDIR, "only directories match; pass recursive=True and no maxdepth", sources[0])
-        self._move_each(moves)
-
-    def _check_move(self, source: str, target: str) -> None:
-        if source in _ancestors(target):
-            raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
-        self._tree.check_index(source, target, True, self._accepted_risk)
-
-    def _move(self, source: str, target: str) -> None:
-        if not self._tree.rename(source, target):
-            names = self._checked().find(source, withdirs=True) or [source]
-            if len(names) > 1:
-                self._move_each([(name, target + name.removeprefix(source.rstrip("/"))) for name in names])
-                return
-            self.cp_file(source, target)
-            self.rm_file(source)
-
-    def _move_each(self, moves: list[tuple[str, str]]) -> None:
-        moves = [(source, target) for source, target in moves if source != target]
-        for move in moves:
-            self._check_move(*move)
-        if not _bulk.are_independent(moves, same_file_system=True):
-            raise ValueError("the move would overwrite one of its own files; move the files in separate calls")
-        # A directory whose entries move one by one is merged with its target, and removed when it is empty.
-        parents = {posixpath.dirname(source) for source, _ in moves}
-        for source, target in moves:
-            if source in parents:
-                self.makedirs(target, exist_ok=True)
-        list(_bulk.concurrently(lambda move: self._move(*move), [move for move in moves if move[0] not in parents]))
-        self._remove_emptied(parents.intersection(source for source, _ in moves))
+        self._refuse_empty_name(path1)
+        _copies.move(self, path1, path2, recursive, maxdepth)
 
     def get_file(
         self,
@@ -489,26 +478,18 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     ) -> None:
         if hasattr(lpath, "write"):
             outfile = lpath
-        try:
-            source = Reader(self, self._tree, self._strip_protocol(rpath), BLOCK_BYTES)
-        except IsADirectoryError:
-            if outfile is not None:
-                raise
-            os.makedirs(lpath, exist_ok=True)
-            return
-        if outfile is None:
-            os.makedirs(os.path.dirname(lpath) or ".", exist_ok=True)
-        with source, open(lpath, "wb") if outfile is None else contextlib.nullcontext(outfile) as target:
-            callback.set_size(source.size)
-            while data := source.read(min(MAX_READ_BYTES, source.size)):
-                target.write(data)
-                callback.relative_update(len(data))
+        _downloads.get_file(self, self._strip_protocol(rpath), lpath, callback, outfile)
 
     def put_file(
         self, lpath: Name, rpath: Name, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: object
     ) -> None:
+        self._put(os.fspath(lpath), self._strip_protocol(rpath), callback, mode, None)
+
+    def _put(self, lpath: str, rpath: str, callback: Callback, mode: str, ignored: Set[str] | None) -> None:
+        ignored = _privacy.directories_above([lpath]) if ignored is None else ignored
+        mask = _privacy.mask_for_put(lpath, _privacy.place_of(self._tree, rpath), ignored)
         if os.path.isdir(lpath):
-            self.makedirs(rpath, exist_ok=True)
+            _copies.make_directory(self, rpath, mask)
             return
         with open(lpath, "rb") as source:
             status = os.fstat(source.fileno())
@@ -516,11 +497,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             # The size of a pipe or of a file in /proc says nothing about its content.
             if not stat.S_ISREG(status.st_mode) or self._intrans:
                 with self.open(rpath, "xb" if _must_be_new(mode) else "wb") as target:
+                    target.mode_mask = mask  # type: ignore[attr-defined]
                     shutil.copyfileobj(source, target)
             elif status.st_size > MAX_READ_BYTES:
-                self._tree.write_from(self._strip_protocol(rpath), source.fileno(), _must_be_new(mode))
+                self._tree.write_from(rpath, source.fileno(), _must_be_new(mode), mode_mask=mask)
             else:
-                self.pipe_file(rpath, source.read(), mode)  # spares the lookup of open()
+                self._tree.write(
+                    rpath, source.read(), _must_be_new(mode), mode_mask=mask
+                )  # spares the lookup of open()
             callback.relative_update(status.st_size)
 
     def get(
@@ -532,6 +516,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         maxdepth: int | None = None,
         **_: object,
     ) -> None:
+        for target in _bulk.as_list(lpath):
+            _downloads.local_path(target)
         _transfer(self, rpath, LocalFileSystem(), lpath, recursive, maxdepth, callback, self.get_file)
 
     def put(
@@ -544,8 +530,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         mode: str = "overwrite",
         **_: object,
     ) -> None:
+        ignored = _privacy.directories_above(map(LocalFileSystem._strip_protocol, _bulk.as_list(lpath)))
+
         def put_one(source: str, target: str, callback: Callback) -> None:
-            self.put_file(source, target, callback, mode)
+            self._put(source, target, callback, mode, ignored)
 
         _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one)
 
@@ -554,12 +542,6 @@ def _must_be_new(mode: str) -> bool:
     if mode not in ("overwrite", "create"):
         raise ValueError(f"mode must be 'overwrite' or 'create', not {mode!r}")
     return mode == "create"
-
-
-def _ancestors(path: str) -> Iterator[str]:
-    while path != "/":
-        path = posixpath.dirname(path)
-        yield path
 
 
 def _transfer(

@@ -2,7 +2,8 @@
 
 A reader sees one version of its file. A writer collects its data and stores it in one call, so that other readers see
 the old or the new content, and a write that fails leaves the old content.
-Thread safety: a writer must be used by one thread at a time.
+No file object has the attribute `name`, because libraries such as PyMuPDF would open that path on the local disk.
+Thread safety: threads may share a reader. A writer must be used by one thread at a time.
 """
 
 import atexit
@@ -12,13 +13,16 @@ import os
 import shutil
 import sys
 import tempfile
+import threading
 import weakref
 from collections.abc import Callable
 from types import SimpleNamespace, TracebackType
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 from fsspec.transaction import Transaction
 from ragfs_python._native import _Tree
+
+from ragfs_fsspec._owners import error_of_block
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -28,6 +32,8 @@ if TYPE_CHECKING:
 BLOCK_BYTES = 256 << 10  # the cache's block size. The cache itself reads ahead for a sequential reader.
 MAX_READ_BYTES = 8 << 20  # of one readinto(), which copies its data once more
 MAX_UNSTREAMED_BYTES = 16 << 20  # as in the command
+
+Value = TypeVar("Value")
 
 
 def _seek_target(offset: int, whence: int, position: int, size: int) -> int:
@@ -43,6 +49,7 @@ class _Ranges(io.RawIOBase):
     def __init__(self, tree: _Tree, path: str, start: bytes, state: tuple[int, int, bytes]) -> None:
         self._tree, self._path, self._start, self._state = tree, path, start, state
         self._size, self._position = state[0], 0
+        self.block_cache: Any = None
 
     def readable(self) -> bool:
         return True
@@ -69,27 +76,80 @@ class _Ranges(io.RawIOBase):
 
     def _fetch(self, size: int) -> bytes:
         size = min(size, self._size - self._position)
-        data = self._tree.read_part(self._path, self._state, self._position, size) if size > 0 else b""
+        fetch = self.fetch_range if self.block_cache is None else self.block_cache._fetch
+        data = fetch(self._position, self._position + size) if size > 0 else b""
         self._position += len(data)
         return data
 
+    def fetch_range(self, start: int, end: int) -> bytes:
+        size = min(end, self._size) - start
+        return self._tree.read_part(self._path, self._state, start, size) if size > 0 else b""
+
 
 class Reader(io.BufferedReader):
-    """If the file is replaced meanwhile, a read that needs more of the old version raises OSError."""
+    """If the file is replaced meanwhile, a read that needs more of the old version raises OSError.
+
+    DuckDB's threads each call seek() and then read() on one object, without a lock. A read therefore starts at the
+    position of its own thread's seek(). If that thread has no unused seek, it continues where any thread has stopped.
+    """
 
     mode = "rb"
 
     def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, block_bytes: int) -> None:
-        start, state = tree.read_start(path, block_bytes)
-        self.fs, self.path, self.size, self.blocksize = fs, path, state[0], block_bytes
-        if len(start) >= self.size:
-            super().__init__(_InMemory(start))
-        else:
-            super().__init__(_Ranges(tree, path, start, state), block_bytes)
+        self.fs, self.path, self.blocksize = fs, path, block_bytes
+        self._lock = threading.RLock()
+        # The unused seeks, by the kernel's ID of their thread. A new thread would get the Python ID of an ended one,
+        # and a thread that C++ has started loses its threading.local after each call.
+        self._seeks: dict[int, int] = {}
+        self._last_seeker = 0  # the thread whose seek has set the shared position, unless a read has followed
+        raw = self._open_raw(tree)
+        super().__init__(raw, block_bytes if isinstance(raw, _Ranges) else io.DEFAULT_BUFFER_SIZE)
 
-    @property
-    def name(self) -> str:
-        return self.path
+    def _open_raw(self, tree: _Tree) -> "_Ranges | _InMemory":
+        start, state = tree.read_start(self.path, self.blocksize)
+        self.size, self.version = state[0], state[2]
+        return _InMemory(start) if len(start) >= self.size else _Ranges(tree, self.path, start, state)
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        with self._lock:
+            if whence == os.SEEK_CUR:
+                offset, whence = self.tell() + offset, os.SEEK_SET
+            position = super().seek(offset, whence)
+            self._last_seeker = threading.get_native_id()
+            self._seeks[self._last_seeker] = position
+            return position
+
+    def tell(self) -> int:
+        with self._lock:
+            return self._seeks.get(threading.get_native_id(), super().tell())
+
+    def _at_own_position(self, read: Callable[[Any, Any], Value], argument: object) -> Value:
+        with self._lock:
+            if self._seeks:
+                if (position := self._seeks.pop(threading.get_native_id(), None)) is not None:
+                    super().seek(position)
+                else:
+                    self._seeks.pop(self._last_seeker, None)  # this read uses the seek of that thread
+                self._last_seeker = 0
+            return read(self, argument)
+
+    def read(self, size: int | None = -1) -> bytes:
+        return self._at_own_position(io.BufferedReader.read, size)
+
+    def read1(self, size: int = -1) -> bytes:
+        return self._at_own_position(io.BufferedReader.read1, size)
+
+    def readline(self, size: int | None = -1) -> bytes:
+        return self._at_own_position(io.BufferedReader.readline, size)
+
+    def peek(self, size: int = 0) -> bytes:
+        return self._at_own_position(io.BufferedReader.peek, size)
+
+    def readinto(self, buffer: "WriteableBuffer") -> int:
+        return self._at_own_position(io.BufferedReader.readinto, buffer)
+
+    def readinto1(self, buffer: "WriteableBuffer") -> int:
+        return self._at_own_position(io.BufferedReader.readinto1, buffer)
 
     @property
     def full_name(self) -> str:
@@ -99,8 +159,37 @@ class Reader(io.BufferedReader):
     def details(self) -> dict[str, Any]:
         return self.fs.info(self.path)
 
+    def info(self) -> dict[str, Any]:
+        return self.details
+
     def __reduce_ex__(self, _protocol: object) -> tuple[Any, ...]:
         return _reopen, (self.fs, self.path, self.blocksize, self.tell())
+
+
+class BlockCachedReader(Reader):
+    """Has the members of fsspec's AbstractBufferedFile that blockcache:: uses."""
+
+    def _open_raw(self, tree: _Tree) -> _Ranges:
+        _, state = tree.read_start(self.path, 1)
+        self.size, self._ranges = state[0], _Ranges(tree, self.path, b"", state)
+        self._fetch_range = self._ranges.fetch_range
+        return self._ranges
+
+    @property
+    def cache(self) -> Any:
+        return self._ranges.block_cache
+
+    @cache.setter
+    def cache(self, cache: Any) -> None:
+        self._ranges.block_cache = cache
+
+    @property
+    def closed(self) -> bool:
+        return super().closed
+
+    @closed.setter
+    def closed(self, _is_closed: bool) -> None:
+        """blockcache:: sets this after it has closed the file."""
 
 
 def _reopen(fs: "RagfsFileSystem", path: str, block_bytes: int, position: int) -> BinaryIO:
@@ -148,14 +237,27 @@ def _keeps_writes(error: BaseException | None, pid: int) -> bool:
 class WriteTransaction(Transaction):  # type: ignore[misc]
     """Judges the end of its block as a file does."""
 
-    def start(self) -> None:
-        self._pid = os.getpid()
-        super().start()
+    def __enter__(self) -> "WriteTransaction":
+        if self.fs._intrans:  # start() would drop the files of the running transaction
+            raise RuntimeError("this file system object is already in a transaction; end that one first")
+        self._pid, self.fs._transaction = os.getpid(), self
+        self.start()
+        return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        super().__exit__(None if _keeps_writes(error, self._pid) else kind, error, traceback)
+        self.complete(commit=_keeps_writes(error, self._pid))
+
+    def complete(self, commit: bool = True) -> None:
+        """Ends the transaction even if a commit fails. fsspec before 2026.9 would defer all later writes forever."""
+        try:
+            while commit and self.files:
+                self.files.popleft().commit()
+        finally:
+            self.fs._intrans, self.fs._transaction = False, None
+            while self.files:
+                self.files.popleft().discard()
 
 
 class _Storing(io.IOBase):
@@ -187,6 +289,8 @@ class _Storing(io.IOBase):
 class Writer(_Storing, io.BufferedIOBase):
     """Stores its data at close(), or at commit() in a transaction. In mode "ab", flush() also stores it."""
 
+    mode_mask = 0  # the permissions that the file must not get if it is new
+
     def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, mode: str, autocommit: bool) -> None:
         try:
             # An append builds on the present file, and a refusal must not rest on a file that is gone.
@@ -202,7 +306,7 @@ class Writer(_Storing, io.BufferedIOBase):
         # pandas extends an archive through mode "ab", but zipfile must read and overwrite the archive's index.
         if mode == "ab" and path.lower().endswith(".zip"):
             mode = "r+b"
-        self.fs, self.path, self.name, self.mode, self.autocommit = fs, path, path, mode, autocommit
+        self.fs, self.path, self.mode, self.autocommit = fs, path, mode, autocommit
         self._tree = tree
         self._offset: int = info["size"] if info and mode == "ab" else 0  # of the spool in the file
         # If the mount needs the whole file in memory anyway, a temporary file would only put plaintext on a disk.
@@ -210,11 +314,18 @@ class Writer(_Storing, io.BufferedIOBase):
         self._spool: _InMemory | _OnDisk = _InMemory()
         self._is_on_disk = False
         self._is_discarded = self._has_failed = False
+        # An archive is replaced only if it is still the one that was read, or is still missing.
+        self._must_be_new, self._version = mode == "xb" or (mode == "r+b" and not info), b""
         if info and mode == "r+b":
             with Reader(fs, tree, path, BLOCK_BYTES) as old:
+                self._version = old.version
                 shutil.copyfileobj(old, self, MAX_READ_BYTES)
         self._pid = os.getpid()
         _writers.add(self)
+
+    @property
+    def full_name(self) -> str:
+        return f"ragfs://{self.path}"
 
     def readable(self) -> bool:
         return self.mode == "r+b"
@@ -269,11 +380,17 @@ class Writer(_Storing, io.BufferedIOBase):
 
     def flush(self) -> None:
         if self.mode == "ab" and self.autocommit and not self._spool.closed and self._spool.tell() > 0:
+            self._discard_if_block_failed()
             self._store()
+
+    def _discard_if_block_failed(self) -> None:
+        if not _keeps_writes(error_of_block(self), self._pid):
+            self.discard()
 
     def close(self) -> None:
         if self.closed:
             return
+        self._discard_if_block_failed()
         try:
             if self.autocommit or self._is_discarded:
                 self.commit()
@@ -309,18 +426,29 @@ class Writer(_Storing, io.BufferedIOBase):
             self._offset += len(data)
             self._spool.seek(0)
             self._spool.truncate()
-        elif self._is_on_disk:
-            self._tree.write_from(self.path, self._spool.fileno(), self.mode == "xb")
         else:
-            self._tree.write(self.path, self._spool.read(), self.mode == "xb")
+            self._store_whole()
         self._has_failed = False
+
+    def _store_whole(self) -> None:
+        options = self._must_be_new, self._version, self.mode_mask
+        try:
+            if self._is_on_disk:
+                self._tree.write_from(self.path, self._spool.fileno(), *options)
+            else:
+                self._tree.write(self.path, self._spool.read(), *options)
+        except OSError as error:
+            if self.mode != "r+b" or error.errno not in (errno.ESTALE, errno.EEXIST, errno.ENOENT):
+                raise
+            message = "not stored, because another program has changed the archive; open it and append again"
+            raise OSError(errno.ESTALE, message, self.path) from None
 
 
 class CompressingWriter(_Storing, io.BufferedIOBase):
     """Most compressors do not close their file, which would leave the storing and its errors to the finalizer."""
 
     def __init__(self, compress: Callable[..., BinaryIO], file: Writer, kind: str) -> None:
-        self._file, self.name, self.mode = file, file.name, file.mode
+        self._file, self.path, self.mode = file, file.path, file.mode
         self._position = file.tell()  # not 0 in an append, so that a text gets no second byte order mark
         # An append outlives its compressors, and some of them flush or close their file.
         sink = SimpleNamespace(write=file.write, flush=lambda: None, close=lambda: None) if kind == "a" else file

@@ -6,13 +6,17 @@ Thread safety: all functions may be called from any thread.
 """
 
 import atexit
+import logging
 import os
 import re
 import warnings
 import weakref
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from ragfs_python._native import _Tree
+
+from ragfs_fsspec import _names
 
 
 class TreeOptions(NamedTuple):
@@ -28,6 +32,17 @@ class TreeOptions(NamedTuple):
     durability: str
     timeout: float
     bypass_cache: bool
+    shared: bool | None
+    endpoint_url: str
+    key: str
+    secret: str
+    token: str
+    profile: str
+    anon: bool
+
+    def __repr__(self) -> str:
+        """Shows no field, because tracebacks with local variables would print the secrets."""
+        return "TreeOptions(...)"
 
 
 _shared: weakref.WeakValueDictionary[TreeOptions, _Tree] = weakref.WeakValueDictionary()
@@ -54,6 +69,34 @@ def with_absolute_paths(options: dict[str, Any]) -> dict[str, Any]:
     return options
 
 
+def check_types(content_revalidate_ms: object, flags: Mapping[str, object], texts: Mapping[str, object]) -> None:
+    """pybind11 would quote all arguments in its TypeError, including the secrets."""
+    for name, value in flags.items():
+        if not isinstance(value, bool | None):
+            raise TypeError(f"{name} must be True or False")
+    for name, value in texts.items():
+        if not isinstance(value, str | None):
+            raise TypeError(f"{name} must be a str")
+        # An unset variable must not select the identity or the store of the environment.
+        if value == "" and name != "token":
+            raise ValueError(f"{name} is empty; give a value, or omit the option")
+    if content_revalidate_ms is not None:
+        if type(content_revalidate_ms) is not int:
+            raise TypeError("content_revalidate_ms must be an integer")
+        if not 0 <= content_revalidate_ms <= 86_400_000:
+            raise ValueError("content_revalidate_ms must be between 0 and 86400000")
+
+
+def without_secrets(options: dict[str, Any]) -> dict[str, Any]:
+    options = {name: value for name, value in options.items() if name not in ("secret", "token")}
+    for name in ("root", "cache"):
+        if isinstance(url := options.get(name), str) and _names.scheme_of(url) not in ("", "s3", "sqlite"):
+            # In the URL of a Redis server, a single word before the "@" is the password.
+            url = re.sub("://.*@", "://", url) if name == "cache" else re.sub("(://[^:@]*):.*@", r"\1@", url)
+            options[name] = re.sub("(?<=[?&])password=[^&]*&?", "", url).rstrip("?&")
+    return options
+
+
 def shared_tree(options: TreeOptions) -> _Tree:
     if (tree := _shared.get(options)) is not None:
         return tree
@@ -68,7 +111,24 @@ def shared_tree(options: TreeOptions) -> _Tree:
     _opened.add(tree)
     for warning in tree.warnings():
         warnings.warn(warning, RuntimeWarning, stacklevel=2)
+    _report_revalidation(tree)
     return _shared.setdefault(options, tree)
+
+
+def _report_revalidation(tree: _Tree) -> None:
+    """The results stay right, so this is no Python warning, which a program may have turned into an error.
+
+    The module's own log reports the causes that arise later.
+    """
+    for mount, status in tree.stats()["coordination"].items():
+        if status["degraded"]:
+            logging.getLogger("ragfs").warning(
+                "ragfs: in %s, every call asks the storage, even with content_revalidate_ms, because %s. "
+                'Settings need the option config. With root, give all programs the same cache="redis://HOST", and '
+                "start one that may write. To accept the cost without this message, pass shared=True.",
+                mount,
+                status["reason"],
+            )
 
 
 def stop_sharing() -> None:

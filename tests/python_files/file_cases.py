@@ -1,5 +1,6 @@
 """Files and directories behave as Python programs expect, on each kind of storage."""
 
+import contextlib
 import errno
 import gc
 import gzip
@@ -67,7 +68,8 @@ def test_errors_are_pythons_own(fs):
         (FileNotFoundError, "/no", lambda path: fs.mv(path, "/other/directory")),
         (FileNotFoundError, "/no", lambda path: fs.copy(path, "/other/directory", recursive=True)),
         (FileNotFoundError, "/no/sub", lambda path: fs.mkdir(path, create_parents=False)),
-        (FileNotFoundError, "", lambda path: fs.rm(path, recursive=True)),
+        (OSError, "", lambda path: fs.rm(path, recursive=True)),
+        (OSError, "", lambda path: fs.mv(path, "/other")),
         (FileExistsError, "/d", fs.mkdir),
         (FileExistsError, "/d/f", lambda path: fs.makedirs(path, exist_ok=True)),
         (IsADirectoryError, "/d", fs.open),
@@ -162,6 +164,47 @@ def test_transaction(fs):
         fs.pipe({"/c": b"3", "/d": b"4"})
         assert fs.find("/") == []
     assert fs.cat("/*") == {"/b": b"2", "/c": b"3", "/d": b"4"}
+
+
+def test_a_commit_that_fails_ends_the_transaction(fs):
+    for in_block in (True, False):
+        with pytest.raises(FileExistsError), fs.transaction if in_block else contextlib.nullcontext():
+            if not in_block:
+                fs.start_transaction()
+            fs.pipe("/taken", b"", mode="create")
+            fs.pipe("/taken", b"", mode="create")
+            fs.pipe("/later", b"")
+            if not in_block:
+                fs.end_transaction()
+        fs.pipe("/b", str(in_block).encode())
+        assert fs.cat("/*") == {"/b": str(in_block).encode(), "/taken": b""}
+        fs.rm("/taken")
+
+
+def test_a_second_transaction_does_not_drop_the_files_of_the_first(fs):
+    with fs.transaction:
+        fs.pipe("/a", b"1")
+        with pytest.raises(RuntimeError, match="already in a transaction"), fs.transaction:
+            pass
+    assert fs.cat("/a") == b"1"
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_of_two_appends_to_an_archive_the_second_is_refused(fs, exists):
+    def append(name: str):
+        file = fs.open("/a.zip", "ab")
+        with zipfile.ZipFile(file, "a") as archive:
+            archive.writestr(name, "")
+        return file
+
+    if exists:
+        append("old").close()
+    first, second = append("first"), append("second")
+    first.close()
+    with pytest.raises(OSError, match="another program has changed the archive"):
+        second.close()
+    append("again").close()
+    assert zipfile.ZipFile(fs.open("/a.zip")).namelist() == ["old"] * exists + ["first", "again"]
 
 
 def test_compression_and_archives(fs):
@@ -314,6 +357,28 @@ def test_a_name_that_exists_is_no_pattern(fs, tmp_path, name):
     assert fs.find("/d[x]") == ["/d[x]/a1.txt"]
     fs.rm("/d[x]", recursive=True)
     assert fs.find("/") == ["/copy", "/dx/a1.txt", "/moved", "/put", "/tree/a1.txt"]
+
+
+@pytest.mark.parametrize("name", ["run[1]", "run?", "run*"])
+def test_a_directory_that_exists_is_no_pattern(fs, name):
+    files = {"/run1/a": b"other", "/run1/b": b"other", f"/{name}/a": b"mine"}
+    fs.pipe(files)
+    for call in (fs.cat, fs.rm, lambda path: fs.copy(path, "/copy"), lambda path: fs.mv(path, "/moved")):
+        with pytest.raises(FileNotFoundError):
+            call(f"/{name}/b")
+    assert fs.cat(f"/{name}/*") == {f"/{name}/a": b"mine"} and fs.get_mapper(name).get("b") is None
+    fs.rm(f"/{name}/*")
+    assert fs.find("/") == ["/run1/a", "/run1/b"]
+
+
+@pytest.mark.parametrize("name", ["/run[1]", "/run?", "/run[1]/a"])
+def test_only_a_star_makes_a_missing_name_remove_other_files(fs, name):
+    fs.pipe("/run1/a", b"")
+    for paths in (name, [name]):
+        for call in (fs.rm, lambda paths, recursive: fs.mv(paths, "/moved", recursive)):
+            with pytest.raises(FileNotFoundError):
+                call(paths, recursive=True)
+    assert fs.cat(name, recursive=True) == {"/run1/a": b""}
 
 
 def test_cat_of_several_files(fs):

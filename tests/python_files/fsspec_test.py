@@ -7,22 +7,31 @@ from pathlib import Path
 import pytest
 
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
-from harness.support import build_package, installed_tool, run
+from harness.support import ROOT, build_package, installed_tool, run
 from harness.workers import worker_env
 
 pytestmark = pytest.mark.integration
+# Large files only test our own code, and zarr needs a later fsspec.
+CASES_FOR_OLDEST = "not large and not zarr"
 
 
-def run_cases(file: str, folder: Path, root: str = "") -> None:
+def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False) -> None:
     """`root` is the URL below which each case gets its tree. By default, the trees are directories."""
     options = ["-q", "-c", "/dev/null", "--noconftest", "-p", "no:cacheprovider", "--tb=short", "-W", "error"]
+    env = worker_env() | {"RAGFS_TEST_ROOT": root}
+    python = installed_tool("fsspec/bin/python3")
+    if oldest:
+        env["PYTHONPATH"] += f":{installed_tool('fsspec/oldest')}"
+        version = run([python, "-c", "import fsspec; print(fsspec.__version__)"], env=env).strip()
+        assert f'"fsspec>={version}"' in (ROOT / "pyproject.toml").read_text()
+        options += ["-k", CASES_FOR_OLDEST]
     output = run(
-        [installed_tool("fsspec/bin/python3"), "-m", "pytest", *options, f"--basetemp={folder / 'cases'}", file],
+        [python, "-m", "pytest", *options, f"--basetemp={folder / 'cases'}", *files.split()],
         cwd=Path(__file__).parent,
-        env=worker_env() | {"RAGFS_TEST_ROOT": root},
+        env=env,
         timeout=900,
     )
-    assert re.search(r"^\d+ passed in ", output, re.MULTILINE), output  # none was skipped
+    assert re.search(r"^\d+ passed(, \d+ deselected)? in ", output, re.MULTILINE), output  # none was skipped
 
 
 @pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py"])
@@ -37,6 +46,18 @@ def test_on_s3(tmp_path, s3_root, file):
 
 def test_options_processes_and_libraries(tmp_path):
     run_cases("program_cases.py", tmp_path)
+
+
+def test_data_tools_and_local_copies(tmp_path):
+    run_cases("library_cases.py local_cases.py", tmp_path)
+
+
+def test_with_the_oldest_fsspec(tmp_path):
+    run_cases("abstract_cases.py file_cases.py library_cases.py local_cases.py", tmp_path, oldest=True)
+
+
+def test_options_of_s3fs(tmp_path, minio, s3_root):
+    run_cases("access_cases.py", tmp_path, s3_root)
 
 
 def test_requests_and_failures_of_s3(tmp_path, minio, s3_root):

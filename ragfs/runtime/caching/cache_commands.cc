@@ -22,6 +22,13 @@ Result<void> CacheCommands::invalidate(PathView path) const {
   });
 }
 
+void CacheCommands::require_revalidation(PathView path) const {
+  (void)for_each_mount(mounts_, path, [](const ManagedMount& mount, PathView relative) -> Result<void> {
+    if (mount.uses_cache) mount.file_system->cache()->require_revalidation(relative);
+    return {};
+  });
+}
+
 Result<void> CacheCommands::continue_in_mounts(PathView path, std::string_view token, std::string& next,
                                                const MountStep& step) const {
   RAGFS_RETURN_IF_ERROR(

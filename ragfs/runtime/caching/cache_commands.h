@@ -33,6 +33,9 @@ class CacheCommands {
   Result<void> flush(Deadline deadline) const;
   // Invalidates `path` and everything below it. Errors: timeout.
   Result<void> invalidate(PathView path) const;
+  // Makes this process revalidate its entries at and below `path` once. Unlike invalidate(), it needs no permission to
+  // change the backends.
+  void require_revalidation(PathView path) const;
   // Compares the entries at and below `path` with the backends, and invalidates those that differ.
   // With a `token`, it does only one short step, as warm_subtree() does. Errors: not_found; timeout; invalid_argument.
   Result<VerifyReport> verify(const Context& ctx, PathView path, std::optional<std::string_view> token = {}) const;

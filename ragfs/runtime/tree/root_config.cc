@@ -12,6 +12,7 @@
 #include <map>
 
 #include "ragfs/base/features.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/size_text.h"
@@ -66,10 +67,29 @@ Result<void> use_bucket(std::string_view location, MountConfig& mount) {
   const Result<Path> prefix = Path::parse(location.substr(slash));
   if (!prefix) return invalid_option("the prefix is too long or contains \"..\"");
   mount.s3.prefix = prefix->text().substr(1);
+  return {};
+}
+
+Result<void> use_s3_access(const S3Access& access, Config& config) {
+  if (access.key.empty() != access.secret.empty() || (access.key.empty() && !access.token.empty())) {
+    return invalid_option("key and secret must be given together, and token needs both");
+  }
+  if (access.anon && !access.key.empty()) return invalid_option("anon sends no key; remove one of the two options");
+  S3Section& s3 = config.mounts.front().s3;
+  s3.endpoint = access.endpoint_url;
+  s3.access_key_id = access.key;
+  s3.given_secret_access_key = access.secret;
+  s3.given_session_token = access.token;
+  s3.profile = access.profile;
+  s3.is_anonymous = access.anon;
+  if (access.has_identity()) {
+    const uint64_t secrets_hash = hash64(access.secret, hash64(access.token));
+    config.cache_group = fmt::format("{} {} {} {}", access.anon, access.profile, access.key, secrets_hash);
+  }
   if constexpr (feature::kS3.built) {
     // The URL cannot hold this setting. If the profile is unusable, opening the mount reports that.
-    const auto profile = s3::read_aws_profile("", [](const char* name) { return std::getenv(name); });
-    mount.s3.use_path_style = !(profile && profile->wants_virtual_hosts);
+    const auto profile = s3::read_aws_profile(access.profile, [](const char* name) { return std::getenv(name); });
+    s3.use_path_style = !(profile && profile->wants_virtual_hosts);
   }
   return {};
 }
@@ -206,11 +226,12 @@ bool is_host_path_within(const std::string& path, const std::string& ancestor) {
   return resolved(path).string().starts_with(resolved(ancestor).string());
 }
 
-Result<Config> root_config(const std::string& root, const CacheOptions& cache) {
+Result<Config> root_config(const std::string& root, const CacheOptions& cache, const S3Access& access) {
   Config config = Config::for_root("");
   if (const Result<void> used = use_root(root, config.mounts.front()); !used) {
     return invalid_option(fmt::format("--root {}: {}", describe_root(root), used.error().message));
   }
+  if (url_scheme(root) == "s3") RAGFS_RETURN_IF_ERROR(use_s3_access(access, config));
   if (cache.url.empty()) {
     RAGFS_RETURN_IF_ERROR(use_embedded(cache, config));
   } else if (cache.size_bytes || !cache.directory.empty()) {

@@ -107,6 +107,14 @@ Result<void> check_tree_choice(const TreeChoice& choice) {
     return fail(ErrorCode::invalid_argument,
                 "--cache, --cache-size and --cache-dir need --root; in a configuration file, set storage.agfs.cache");
   }
+  if (choice.s3.given() && url_scheme(choice.root) != "s3") {
+    return fail(ErrorCode::invalid_argument,
+                "endpoint_url, key, secret, token, profile and anon need an s3:// URL in --root; in a configuration "
+                "file, set them in the mount's section s3");
+  }
+  if (choice.shared.value_or(false) && choice.content_revalidate_ms.value_or(0) > 0) {
+    return fail(ErrorCode::invalid_argument, "--content-revalidate-ms has no effect with shared; remove one of them");
+  }
   return {};
 }
 
@@ -118,7 +126,7 @@ std::string config_file_of(const TreeChoice& choice) {
 }
 
 Result<Config> load_tree_config(const TreeChoice& choice, MountsNeeded mounts) {
-  if (!choice.root.empty()) return root_config(choice.root, choice.cache);
+  if (!choice.root.empty()) return root_config(choice.root, choice.cache, choice.s3);
   const std::string file = config_file_of(choice);
   if (file.empty()) {
     return fail(ErrorCode::invalid_argument,
@@ -130,6 +138,7 @@ Result<Config> load_tree_config(const TreeChoice& choice, MountsNeeded mounts) {
 Result<void> apply_tree_choice(const TreeChoice& choice, Config& config) {
   choose_default_locks(config);
   RAGFS_RETURN_IF_ERROR(adopt_coordination_from_module(config));
+  if (choice.shared) config.cache.shared = *choice.shared;
   if (choice.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(config, *choice.exclusive));
   if (choice.content_revalidate_ms) {
     RAGFS_RETURN_IF_ERROR(override_content_revalidate(config, *choice.content_revalidate_ms));

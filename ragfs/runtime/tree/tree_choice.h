@@ -22,9 +22,11 @@ struct TreeChoice {
   std::optional<bool> exclusive;                 // overrides that of every mount that supports it
   std::optional<int64_t> content_revalidate_ms;  // likewise
   std::string durability;                        // overrides that of every persistent mount; "" = as configured
+  std::optional<bool> shared = {};               // overrides cache.shared
+  S3Access s3 = {};                              // only with an s3:// `root`
 };
 
-// Errors: invalid_argument if --root, --config and the --cache options conflict.
+// Errors: invalid_argument if --root, --config, the --cache options and `s3` conflict.
 Result<void> check_tree_choice(const TreeChoice& choice);
 
 // Returns the first of --config, $RAGFS_CONFIG and ./ragfs.yaml, or "" if there is none.

@@ -1,0 +1,187 @@
+"""Data tools get right results. A library that is too large to install is represented by the calls that it makes."""
+
+import contextlib
+import gzip
+import io
+import pickle
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import duckdb
+import fsspec
+import pandas
+import pytest
+import zarr
+from case_fixtures import fs, root  # noqa: F401 (fixtures)
+
+MIB = 1 << 20
+
+
+def test_duckdb_sums_a_parquet_file_with_several_threads(fs):
+    rows = 1_000_000
+    with duckdb.connect(config={"threads": 8, "enable_external_file_cache": False}) as database:
+        database.register_filesystem(fs)
+        database.sql(
+            f"copy (select range as a, range * 3 as b from range({rows})) to 'ragfs:///t.parquet' "
+            "(compression uncompressed, row_group_size 20000)"
+        )
+        sums = {database.sql("select sum(a), sum(b) from 'ragfs:///t.parquet'").fetchall()[0] for _ in range(10)}
+    assert sums == {(sum(range(rows)), 3 * sum(range(rows)))}
+
+
+def read_into(file, size: int) -> bytes:
+    buffer = bytearray(size)
+    return bytes(buffer[: file.readinto(buffer)])
+
+
+@pytest.mark.parametrize("size", [1000, MIB])
+@pytest.mark.parametrize("read", [lambda file, size: file.read(size), lambda file, size: file.read1(size), read_into])
+def test_each_thread_reads_at_its_own_seek(fs, size, read):
+    data = random.Random(size).randbytes(size)
+    fs.pipe("/a", data)
+    starts = [0, size // 3, size // 2, size - 10]
+    all_have_sought = threading.Barrier(len(starts))
+
+    def read_at(start: int) -> tuple[int, bytes]:
+        file.seek(start + 1)
+        all_have_sought.wait(60)
+        file.seek(-1, io.SEEK_CUR)
+        all_have_sought.wait(60)
+        return file.tell(), read(file, 10)
+
+    with fs.open("/a") as file, ThreadPoolExecutor(len(starts)) as pool:
+        assert list(pool.map(read_at, starts)) == [(start, data[start : start + 10]) for start in starts]
+
+
+def test_a_thread_without_a_seek_continues_where_any_thread_has_stopped(fs):
+    fs.pipe("/a", b"0123456789")
+    with fs.open("/a") as file, ThreadPoolExecutor(1) as other:
+        file.seek(2)
+        assert other.submit(file.read, 2).result() == b"23" and file.tell() == 4 and file.read(2) == b"45"
+        assert other.submit(file.read, 1).result() == b"6"
+        other.submit(file.seek, 1).result()
+        assert file.read(1) == b"1" and other.submit(file.read).result() == b"23456789"
+
+
+def open_array(root: str, path: str):
+    return zarr.open_array(f"ragfs://{path}", mode="w", shape=4, chunks=2, dtype="i4", storage_options={"root": root})
+
+
+def test_zarr_cannot_replace_an_array_at_the_root_and_says_so(fs, root):
+    open_array(root, "/")[:] = 7
+    before = fs.cat("/", recursive=True)
+    with pytest.raises(OSError, match="subdirectory"):
+        open_array(root, "/")
+    assert fs.cat("/", recursive=True) == before
+
+
+@pytest.mark.parametrize("name", ["run[1]", "run?"])
+def test_zarr_leaves_an_array_whose_name_matches_its_own(root, name):
+    neighbour = open_array(root, "/run1")
+    neighbour[:] = 7
+    array = open_array(root, f"/{name}")
+    array[:] = 0
+    assert list(neighbour[:]) == [7] * 4 and list(array[:]) == [0] * 4
+
+
+@pytest.mark.parametrize(("mode", "compression"), [("wb", None), ("w", None), ("ab", "gzip")])
+def test_no_file_object_has_a_name_that_pymupdf_would_open_on_the_local_disk(fs, mode, compression):
+    fs.pipe("/a.pdf", b"")
+    with (
+        fs.open("/a.pdf", mode, compression=compression) as writer,
+        fs.open("/a.pdf", mode.replace(mode[0], "r")) as reader,
+    ):
+        assert not hasattr(writer, "name") and not hasattr(reader, "name")
+
+
+class Interrupting:
+    def __str__(self) -> str:
+        raise KeyboardInterrupt
+
+
+@pytest.mark.parametrize(("name", "mode"), [("a.csv", "w"), ("a.csv", "a"), ("a.csv.gz", "w"), ("a.zip", "w")])
+def test_ctrl_c_in_pandas_keeps_the_old_file(fs, root, name, mode):
+    fs.pipe(name, b"old")
+    frame = pandas.DataFrame({"a": [*range(5000), Interrupting()]})
+    with pytest.raises(KeyboardInterrupt):
+        frame.to_csv(f"ragfs:///{name}", mode=mode, chunksize=100, storage_options={"root": root})
+    assert fs.cat(name) == b"old"
+
+
+@pytest.mark.parametrize(("mode", "compression"), [("wb", None), ("w", None), ("a", None), ("w", "gzip")])
+def test_an_exception_in_the_block_of_fsspec_open_keeps_the_old_file(fs, root, mode, compression):
+    fs.pipe({"/a": b"old", "/b": b"old"})
+    half = b"half" if "b" in mode else "half"
+    with pytest.raises(RuntimeError), fsspec.open("ragfs:///a", mode, compression, root=root) as file:
+        file.write(half)
+        raise RuntimeError
+    with (
+        pytest.raises(RuntimeError),
+        fsspec.open_files(["ragfs:///a", "ragfs:///b"], mode, compression, root=root) as files,
+    ):
+        for file in files:
+            file.write(half)
+        raise RuntimeError
+    assert fs.cat(["/a", "/b"]) == {"/a": b"old", "/b": b"old"}
+
+
+def test_a_program_can_save_its_files_while_it_handles_an_exception(fs, root):
+    opened = fsspec.open("ragfs:///closed", "w", root=root)
+    opened.open().write("a\n1\n")
+    with contextlib.suppress(KeyboardInterrupt), fsspec.open("ragfs:///lost", "w", root=root):
+        try:
+            raise KeyboardInterrupt
+        finally:
+            opened.close()
+            pandas.DataFrame({"a": [1]}).to_csv("ragfs:///frame", index=False, storage_options={"root": root})
+            with fsspec.open("ragfs:///block", "w", root=root) as file:
+                file.write("a\n1\n")
+    assert fs.cat("/*") == dict.fromkeys(["/block", "/closed", "/frame"], b"a\n1\n")
+
+
+@pytest.mark.filterwarnings("ignore:unclosed file.*/blocks/:ResourceWarning")  # fsspec leaves its own file open
+@pytest.mark.parametrize("size", [0, 10, MIB])
+def test_blockcache(fs, root, tmp_path, size):
+    data = random.Random(size).randbytes(size)
+    options = {"ragfs": {"root": root}, "blockcache": {"cache_storage": str(tmp_path / "blocks")}}
+    with fsspec.open("blockcache::ragfs:///a", "wb", **options) as file:
+        file.write(data)
+    with fsspec.open("blockcache::ragfs:///a", **options) as file:
+        file.seek(size // 2)
+        assert file.read(3) == data[size // 2 :][:3]
+    with fsspec.open("blockcache::ragfs:///a", **options) as file:
+        assert file.read() == data
+    assert file.closed
+    Path(root, "a").unlink()
+    if size:
+        with fsspec.open("blockcache::ragfs:///a", **options) as file:
+            assert file.read() == data
+
+
+@pytest.mark.parametrize("layer", ["filecache", "simplecache"])
+def test_caches_of_whole_files(fs, root, tmp_path, layer):
+    options = {"ragfs": {"root": root}, layer: {"cache_storage": str(tmp_path / "files")}}
+    with fsspec.open(f"{layer}::ragfs:///a.gz", "wb", "gzip", **options) as file:
+        pickle.dump("value", file)
+    with fsspec.open(f"{layer}::ragfs:///a.gz", "rb", "gzip", **options) as file:
+        assert pickle.load(file) == pickle.loads(gzip.decompress(fs.cat("/a.gz"))) == "value"
+
+
+@pytest.mark.parametrize("base", ["t", "./t", "/t"])
+def test_listed_names_start_with_the_directory_that_pyarrow_has_passed(fs, base):
+    fs.pipe("/t/year=2027/0.parquet", b"")
+    found = fs.find(base, maxdepth=None, withdirs=True, detail=True)
+    expected = [base, f"{base}/year=2027", f"{base}/year=2027/0.parquet"]
+    assert list(found) == [info["name"] for info in found.values()] == expected
+    assert fs.ls(base, detail=False) == expected[1:2]
+
+
+def test_zarr_with_a_path_without_a_first_slash(fs):
+    from fsspec.implementations.asyn_wrapper import AsyncFileSystemWrapper
+
+    wrapper = AsyncFileSystemWrapper(fs, asynchronous=True)
+    group = zarr.open_group(zarr.storage.FsspecStore(wrapper, path="t"), mode="w")
+    group.create_array("a", shape=2, dtype="i4")[:] = 1
+    assert list(group.keys()) == ["a"] and group["a"].nchunks_initialized == 1
