@@ -147,6 +147,9 @@ class Backend {
                                                                        const ListingRange& range);
   // The library has checked that the paths are distinct.
   virtual std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
+  // Called only with traits().costs.batched_removals, for distinct paths. A path that the batch cannot include gets
+  // not_supported, and the library then calls remove() for it. The default returns that for all paths.
+  virtual std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths);
   // A single copy is a batch of one. The default reads each file into memory and writes it.
   virtual std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items);
 

@@ -63,6 +63,8 @@ struct WriteOptions {
   VersionCondition condition = {};
   CreationHints hints = {};
   CachedTarget cached = {};  // set by the library, for object stores only
+  // The caller would rather save a request than have the file cached, so WriteResult::meta need not be exact.
+  bool may_estimate_time = false;
   // The permission bits that a whole-file write withholds from a new file in a local directory, as a umask would.
   uint32_t mode_mask = 0;
 };
@@ -75,6 +77,8 @@ struct ReadDirOptions {
   bool names_only = false;
   // The cache may prefetch the abstracts of the subdirectories. OpenViking reads them next; ls and find do not.
   bool prefetch_abstracts = true;
+  // The caller treats not_a_directory like not_found, so the call may return the latter for both.
+  bool ignores_kind_of_absence = false;
 };
 
 }  // namespace ragfs

@@ -85,6 +85,8 @@ struct ReadRange {
   // The caller may go on to read this many bytes of the same version. Unless a cache has them, it first ensures that
   // the backend still has that version.
   uint64_t following_bytes = 0;
+  // The caller may skip parts of the file, as a reader of columns does, so the cache may also read ahead across gaps.
+  bool may_skip = false;
   // The cache sets the last two fields for a backend, which may ignore them. Other callers leave them unset.
   // The cache has the content of this version, so the backend may reply with FileContent::is_unchanged. Not owned.
   std::string_view cached_version = {};
@@ -446,6 +448,10 @@ class FileSystem {
   // other items. Not atomic: readers may see some items before others.
   // Errors: as write(); invalid_operation for all items if a path is repeated.
   virtual std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
+  // Batch form of remove(), with one result per path. The paths are removed in any order, so a directory may not be
+  // empty yet although the batch has all its entries. A failure does not stop the other paths.
+  // Errors: as remove(); invalid_operation for all paths if one is repeated.
+  virtual std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths);
 
   // Returns the current FileMeta::version of a file; empty if unknown.
   // Errors: not_found, is_a_directory.
@@ -503,6 +509,7 @@ Result<void> check_whole_file(PathView path, WriteFlag flag);
 
 // Errors: invalid_operation if two items have the same path.
 Result<void> check_distinct(std::span<const WriteItem> items);
+Result<void> check_distinct(std::span<const PathView> paths);
 
 // Returns true if the copies can run in any order: no target is also another target, a source, or an ancestor of
 // either.

@@ -99,6 +99,7 @@ struct StorageCosts {
   bool reads_whole = false;        // a range read costs as much as reading the whole file
   bool streams_writes = false;     // write_from() does not hold the whole file in memory
   bool conditional_reads = false;  // read() uses ReadRange::cached_version; otherwise a stat() compares the version
+  bool batched_removals = false;   // one request removes many files; see Backend::remove_many()
   PartialWrite partial_write = PartialWrite::unspecified;
 
   bool at_least(CallCost cost) const { return call >= cost; }

@@ -18,6 +18,7 @@
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/with_parents.h"
 #include "ragfs/locks/automatic_locks.h"
 
 namespace ragfs::openviking {
@@ -41,12 +42,6 @@ bool creates_parents(const Context& ctx, const ResolvedPath& location) {
   return needs_automatic_lock(ctx, location.mount.file_system->traits(), location.path);
 }
 
-// For creating a parent that the backend has reported as missing. The cache may not have noticed an outside removal.
-Context without_cache(Context ctx) {
-  ctx.bypass.cache = true;
-  return ctx;
-}
-
 // Matches /local/ACCOUNT/user/USER/GLOBAL_POLICY.md. OpenViking checks each write of that file as a whole document.
 bool is_user_policy(PathView path) {
   return path.depth() == 5 && path.name() == "GLOBAL_POLICY.md" && path.parent().parent().name() == "user" &&
@@ -57,14 +52,7 @@ bool is_user_policy(PathView path) {
 
 template <typename Operation>
 auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& location, const Operation& operation) {
-  auto result = operation();
-  if (result || !is_missing(result.error()) || !creates_parents(ctx, location)) return result;
-  auto created = table_.ensure_parent_dirs(without_cache(ctx), location.path, kDefaultDirMode);
-  if (!created) {
-    result = std::unexpected(std::move(created.error()));
-    return result;
-  }
-  return operation();
+  return creates_parents(ctx, location) ? ragfs::with_parents(table_, ctx, location.path, operation) : operation();
 }
 
 ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view path, std::string_view data) {
@@ -224,7 +212,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
                          to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename));
   auto result = table_.rename(guard.bound(ctx), source.path, target.path);
   if (!result && is_missing(result.error()) && source_info && creates_parents(ctx, target)) {
-    auto created = table_.ensure_parent_dirs(without_cache(ctx), target.path, kDefaultDirMode);
+    auto created = create_missing_parents(table_, ctx, target.path);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
     result = table_.rename(guard.bound(ctx), source.path, target.path);
   }

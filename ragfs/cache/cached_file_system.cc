@@ -1,5 +1,7 @@
 #include "ragfs/cache/cached_file_system.h"
 
+#include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "ragfs/cache/blocks/block_reader.h"
@@ -9,6 +11,10 @@
 
 namespace ragfs {
 namespace {
+
+// The intent of a removal names each path three times (as a file, a listing and an exclusive lock), and its ancestors.
+constexpr size_t kMaxRemovalsPerMutation = 128;
+static_assert(3 * kMaxRemovalsPerMutation < kMaxLogObjects);
 
 // Returns nullptr if the mount does not prefetch.
 std::unique_ptr<Prefetcher> make_prefetcher(MountCacheState& mount, CacheCore& core) {
@@ -79,6 +85,26 @@ std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx,
   // The result must equal that of copying the items in order, so items that depend on each other are copied one by one.
   const bool together = items.size() > 1 && are_independent(items);
   return together ? writes_.copy_many(ctx, items) : FileSystem::copy_many(ctx, items);
+}
+
+std::vector<FlaggedResult<void>> CachedFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  const bool together = paths.size() > 1 && traits().costs.batched_removals && check_distinct(paths);
+  if (!together) return FileSystem::remove_many(ctx, paths);
+  std::vector<FlaggedResult<void>> results;
+  for (size_t first = 0; first < paths.size(); first += kMaxRemovalsPerMutation) {
+    const auto part = paths.subspan(first, std::min(kMaxRemovalsPerMutation, paths.size() - first));
+    std::ranges::move(writes_.remove_many(ctx, part), std::back_inserter(results));
+  }
+  std::vector<PathView> left;
+  std::vector<size_t> indexes;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (results[i] || results[i].error().code != ErrorCode::not_supported) continue;
+    left.push_back(paths[i]);
+    indexes.push_back(i);
+  }
+  std::vector<FlaggedResult<void>> removed = FileSystem::remove_many(ctx, left);
+  for (size_t n = 0; n < indexes.size(); ++n) results[indexes[n]] = std::move(removed[n]);
+  return results;
 }
 
 void CachedFileSystem::discard(PathView file) {

@@ -147,6 +147,8 @@ class CachedFileSystem final : public FileSystem {
   // other, which run one by one.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
+  // Removes in few mutations the paths that the backend can remove together, and then each of the others.
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
 
   const FileSystemTraits& traits() const override { return backend_->traits(); }
   Result<void> sync(const Context& ctx, PathView path) override { return backend_->sync(ctx, path); }

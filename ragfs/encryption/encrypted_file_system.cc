@@ -279,6 +279,11 @@ FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView pat
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
+std::vector<FlaggedResult<void>> EncryptedFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  const auto is_special = [](PathView path) { return path.is_root() || !check_not_guard(path); };
+  return std::ranges::any_of(paths, is_special) ? FileSystem::remove_many(ctx, paths) : inner_->remove_many(ctx, paths);
+}
+
 FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path,
                                                     const VersionCondition& condition) {
   RAGFS_RETURN_IF_ERROR(check_not_guard(path));

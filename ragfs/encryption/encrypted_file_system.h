@@ -75,6 +75,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
   // A file that moves to another account is re-encrypted with that account's key. Moving a non-empty directory to
   // another account fails with invalid_operation.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,

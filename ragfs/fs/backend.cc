@@ -146,6 +146,10 @@ std::vector<Result<WriteResult>> Backend::write_many(const Context& ctx, std::sp
       items, [&](const WriteItem& item) { return write(ctx, item.path, item.data, 0, WriteFlag::create); });
 }
 
+std::vector<FlaggedResult<void>> Backend::remove_many(const Context& /*ctx*/, std::span<const PathView> paths) {
+  return {paths.size(), FlaggedResult<void>(fail(ErrorCode::not_supported, "a batch of removals"))};
+}
+
 std::vector<Result<WriteResult>> Backend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   return one_by_one<WriteResult>(items, [&](const CopyItem& item) -> Result<WriteResult> {
     RAGFS_ASSIGN_OR_RETURN(const FileContent content, read(ctx, item.from, {}));

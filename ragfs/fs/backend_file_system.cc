@@ -338,6 +338,13 @@ std::vector<Result<WriteResult>> BackendFileSystem::write_many(const Context& ct
   return run_batch(Operation::write, items.size(), [&] { return backend_->write_many(ctx, items); });
 }
 
+std::vector<FlaggedResult<void>> BackendFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  if (!traits().costs.batched_removals) return FileSystem::remove_many(ctx, paths);
+  if (const auto distinct = check_distinct(paths); !distinct)
+    return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
+  return run_batch(Operation::remove, paths.size(), [&] { return backend_->remove_many(ctx, paths); });
+}
+
 std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   if (items.size() == 1) {  // unlike a batch, it is reported if it is slow
     return {run(Operation::copy, items[0].from, [&] { return std::move(backend_->copy_many(ctx, items).at(0)); })};

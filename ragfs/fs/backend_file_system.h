@@ -62,6 +62,8 @@ class BackendFileSystem : public FileSystem {
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
+  // Passes on the not_supported of Backend::remove_many(). CachedFileSystem removes those paths.
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override;
   Result<Path> resolve(const Context& ctx, PathView path) override;

@@ -35,6 +35,15 @@ void run_in_parallel(const Context& ctx, Concurrency concurrency, size_t count,
   if (concurrency.running != nullptr) *concurrency.running -= threads;
 }
 
+std::vector<FlaggedResult<void>> remove_each(FileSystem& fs, const Context& ctx, std::span<const PathView> paths,
+                                             Concurrency concurrency) {
+  if (const Result<void> distinct = check_distinct(paths); !distinct)
+    return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
+  std::vector<FlaggedResult<void>> results(paths.size());
+  run_in_parallel(ctx, concurrency, paths.size(), [&](size_t i) { results[i] = fs.remove(ctx, paths[i]); });
+  return results;
+}
+
 std::vector<std::vector<size_t>> group_by_depth(std::span<const PathView> paths) {
   std::map<size_t, std::vector<size_t>> by_depth;
   for (size_t i = 0; i < paths.size(); ++i) by_depth[paths[i].depth()].push_back(i);

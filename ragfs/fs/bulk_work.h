@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "ragfs/context.h"
+#include "ragfs/file_system.h"
 #include "ragfs/path.h"
 #include "ragfs/traits.h"
 
@@ -51,6 +52,10 @@ struct Concurrency {
 // A parallel_for() whose waits end when ctx.should_stop() holds.
 void run_in_parallel(const Context& ctx, Concurrency concurrency, size_t count,
                      const std::function<void(size_t)>& step);
+
+// FileSystem::remove_many() as concurrent calls of fs.remove().
+std::vector<FlaggedResult<void>> remove_each(FileSystem& fs, const Context& ctx, std::span<const PathView> paths,
+                                             Concurrency concurrency);
 
 // Groups the indexes of `paths` by depth, the shallowest first. No path of a group contains another one.
 std::vector<std::vector<size_t>> group_by_depth(std::span<const PathView> paths);

@@ -17,7 +17,8 @@ Result<FileContent> FileReader::read(const Context& ctx, uint64_t max_bytes, boo
   if (remaining_bytes_ == 0) return FileContent();
   if (ctx.should_stop()) return fail_at(ErrorCode::timeout, path_);
   const uint64_t wanted = std::min(max_bytes, remaining_bytes_);
-  ReadRange range{.offset = offset_, .size = wanted == kToEnd ? 0 : wanted, .may_split = may_split};
+  ReadRange range{
+      .offset = offset_, .size = wanted == kToEnd ? 0 : wanted, .may_split = may_split, .may_skip = may_skip_};
   if (meta_) {
     range.expected_version = meta_->version;
   } else {

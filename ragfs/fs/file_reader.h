@@ -24,6 +24,9 @@ class FileReader {
   // Reads the version that `meta` describes, instead of the one that the first next() finds.
   void expect(FileMeta meta) { meta_ = std::move(meta); }
 
+  // Sets ReadRange::may_skip, for a caller that reads other parts of the file too.
+  void allow_skips() { may_skip_ = true; }
+
   // Returns the next `max_bytes` bytes; fewer at the end, and then none. Pass kToEnd if the file's mount has the trait
   // `reads_whole` or `control`, so that the file is read only once.
   // Errors: those of read(); io if the file has changed.
@@ -44,6 +47,7 @@ class FileReader {
   uint64_t offset_;
   uint64_t remaining_bytes_;
   std::optional<FileMeta> meta_;
+  bool may_skip_ = false;
 };
 
 }  // namespace ragfs

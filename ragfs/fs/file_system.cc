@@ -7,6 +7,7 @@
 #include <unordered_set>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/default_calls.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob.h"
@@ -224,6 +225,10 @@ std::vector<Result<WriteResult>> FileSystem::write_many(const Context& ctx, std:
       items, [&](const WriteItem& item) { return write(ctx, item.path, item.data, 0, WriteFlag::create); });
 }
 
+std::vector<FlaggedResult<void>> FileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  return remove_each(*this, ctx, paths, {traits().costs.bulk_calls});
+}
+
 std::vector<Result<WriteResult>> FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   return one_by_one<WriteResult>(items, [&](const CopyItem& item) { return copy(ctx, item.from, item.to); });
 }
@@ -263,11 +268,15 @@ Result<void> check_distinct(std::span<const WriteItem> items) {
   std::vector<PathView> paths;
   paths.reserve(items.size());
   for (const WriteItem& item : items) paths.push_back(item.path);
-  std::ranges::sort(paths);
-  const auto duplicate = std::ranges::adjacent_find(paths);
-  if (duplicate == paths.end()) return {};
-  return fail(ErrorCode::invalid_operation,
-              std::string(duplicate->text()) + " appears more than once in the batch of writes");
+  return check_distinct(paths);
+}
+
+Result<void> check_distinct(std::span<const PathView> paths) {
+  std::vector<PathView> sorted(paths.begin(), paths.end());
+  std::ranges::sort(sorted);
+  const auto duplicate = std::ranges::adjacent_find(sorted);
+  if (duplicate == sorted.end()) return {};
+  return fail(ErrorCode::invalid_operation, std::string(duplicate->text()) + " appears more than once in the batch");
 }
 
 void sort_entries(std::vector<FileInfo>& entries) {

@@ -157,6 +157,10 @@ class ForwardingFileSystem : public FileSystem {
     return self().forward_batch(Operation::write, ctx, items.size(),
                                 [&](FileSystem& fs) { return fs.write_many(ctx, items); });
   }
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override {
+    return self().forward_batch(Operation::remove, ctx, paths.size(),
+                                [&](FileSystem& fs) { return fs.remove_many(ctx, paths); });
+  }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return self().forward(Operation::version, ctx, [&](FileSystem& fs) { return fs.version(ctx, path); });
   }

@@ -111,6 +111,9 @@ class CallRecorder final : public FileSystem {
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
     return record<std::vector<Result<WriteResult>>>("write_many", ctx, items);
   }
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override {
+    return record<std::vector<FlaggedResult<void>>>("remove_many", ctx, paths);
+  }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return record<FlaggedResult<std::string>>("version", ctx, path);
   }
@@ -220,6 +223,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.read_dir_many(ctx, paths);
     (void)fs.read_dirs_below(ctx, from, {.max_requests = 7U});
     (void)fs.write_many(ctx, writes);
+    (void)fs.remove_many(ctx, paths);
     (void)fs.version(ctx, from);
     (void)fs.proves_content("v1", "data");
     (void)fs.resolve(ctx, from);

@@ -233,11 +233,11 @@ auto MountTable::dispatch(PathView path, const Operation& operation) const {
   return operation(*found, path.relative_to(found->path));
 }
 
-template <typename T, typename Item>
-std::vector<Result<T>> MountTable::dispatch_batch(
-    const Context& ctx, std::span<const Item> items,
-    std::vector<Result<T>> (FileSystem::*batch_call)(const Context&, std::span<const Item>)) const {
-  std::vector<Result<T>> results(items.size());
+template <typename R, typename Item>
+std::vector<R> MountTable::dispatch_batch(const Context& ctx, std::span<const Item> items,
+                                          std::vector<R> (FileSystem::*batch_call)(const Context&,
+                                                                                   std::span<const Item>)) const {
+  std::vector<R> results(items.size());
   const auto table = table_.pin();
   std::map<const Mount*, std::vector<size_t>> indexes_by_mount;
   for (size_t i = 0; i < items.size(); ++i) {
@@ -256,7 +256,7 @@ std::vector<Result<T>> MountTable::dispatch_batch(
       relative.push_back(items[i]);
       item_path(relative.back()) = item_path(relative.back()).relative_to(mount->path);
     }
-    std::vector<Result<T>> batch_results = (mount->file_system.get()->*batch_call)(ctx, relative);
+    std::vector<R> batch_results = (mount->file_system.get()->*batch_call)(ctx, relative);
     for (size_t i = 0; i < indexes.size(); ++i) results[indexes[i]] = std::move(batch_results[i]);
   }
   return results;
@@ -533,6 +533,18 @@ std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std:
     return FileSystem::write_many(ctx, items);
   }
   return dispatch_batch(ctx, items, &FileSystem::write_many);
+}
+
+std::vector<FlaggedResult<void>> MountTable::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  // Removing the files one by one rejects only the lock files.
+  if (std::ranges::any_of(paths, is_lock_file_name, &PathView::name)) return FileSystem::remove_many(ctx, paths);
+  std::vector<FlaggedResult<void>> results = dispatch_batch(ctx, paths, &FileSystem::remove_many);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (results[i]) continue;
+    const Result<Mount> mount = mount_of(paths[i]);
+    if (mount) results[i] = with_full_path(std::move(results[i]), paths[i], paths[i].relative_to(mount->path));
+  }
+  return results;
 }
 
 Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView path, const TreeOptions& options) {

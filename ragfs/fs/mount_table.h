@@ -90,6 +90,7 @@ class MountTable final : public FileSystem {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
   // rename() and replace() fail with invalid_operation across mounts.
@@ -114,10 +115,9 @@ class MountTable final : public FileSystem {
   auto dispatch(PathView path, const Operation& operation) const;
   // Groups `items` by mount and calls `batch_call` once per mount, with relative paths. Returns the results in the
   // order of `items`.
-  template <typename T, typename Item>
-  std::vector<Result<T>> dispatch_batch(const Context& ctx, std::span<const Item> items,
-                                        std::vector<Result<T>> (FileSystem::*batch_call)(const Context&,
-                                                                                         std::span<const Item>)) const;
+  template <typename R, typename Item>
+  std::vector<R> dispatch_batch(const Context& ctx, std::span<const Item> items,
+                                std::vector<R> (FileSystem::*batch_call)(const Context&, std::span<const Item>)) const;
   // Calls `operation(file system, relative from, relative to)` if both paths are in the same mount. `verb` names the
   // operation in the error otherwise.
   template <typename Operation>

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/locks/automatic_locks.h"
 
@@ -175,6 +176,22 @@ FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView 
                                                    const VersionCondition& condition) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{path, PathLockKind::subtree}}, Purpose::removal));
   return remove_locked(ctx, guard, path, /*recursive=*/true, condition);
+}
+
+std::vector<FlaggedResult<void>> PathLockFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  if (paths.empty()) return {};
+  std::vector<PathLockRequest> requests;
+  for (const PathView path : paths) requests.push_back({path, PathLockKind::exact});
+  const Result<Mount> mount = table_->mount_of(paths.front());
+  const StorageCosts& costs = (mount ? mount->file_system->traits() : traits()).costs;
+  // Lock files cost requests for each path anyway, and only remove() deletes those in an otherwise empty directory.
+  if (!costs.batched_removals || has_lock_file(ctx, requests))
+    return remove_each(*this, ctx, paths, {costs.bulk_calls});
+  if (const auto distinct = check_distinct(paths); !distinct)
+    return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
+  Result<Guard> guard = lock(ctx, std::move(requests), Purpose::removal);
+  if (!guard) return {paths.size(), FlaggedResult<void>(std::unexpected(guard.error()))};
+  return inner_->remove_many(guard->bound(ctx), paths);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,

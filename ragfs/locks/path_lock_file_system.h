@@ -47,6 +47,7 @@ class PathLockFileSystem final : public FileSystemWrapper {
                                const VersionCondition& condition = {}) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
                              const VersionCondition& condition = {}) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;

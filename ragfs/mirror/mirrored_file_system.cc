@@ -24,6 +24,10 @@ class MirroredFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     return run_removal(ctx, {Path(path)}, [&] { return inner_->remove(ctx, path, condition); });
   }
+  // Each path needs its own removal record.
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override {
+    return FileSystem::remove_many(ctx, paths);
+  }
   FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     return run_removal(ctx, {Path(path), ChangeScope::subtree},
                        [&] { return inner_->remove_all(ctx, path, condition); });

@@ -52,6 +52,11 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
     if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
     return ForwardingFileSystem::remove(ctx, path, condition);
   }
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override {
+    const auto is_reserved = [](PathView path) { return is_mirror_file_name(path.text().substr(1)); };
+    if (std::ranges::any_of(paths, is_reserved)) return FileSystem::remove_many(ctx, paths);
+    return ForwardingFileSystem::remove_many(ctx, paths);
+  }
   FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
     RAGFS_RETURN_IF_ERROR(promote_once(ctx));

@@ -144,6 +144,7 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
       .lists_subtrees = true,
       .streams_writes = true,
       .conditional_reads = true,
+      .batched_removals = true,
       .partial_write = PartialWrite::rewrites_file};
 
   services_.epoch_store = &epoch_;
@@ -293,6 +294,17 @@ FlaggedResult<void> S3Backend::ensure_parent_dirs(const Context& /*ctx*/, PathVi
 FlaggedResult<void> S3Backend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::subtree}}, condition,
                                      [&](TrackedCall& call) { return remover_.remove(call, path); });
+}
+
+std::vector<FlaggedResult<void>> S3Backend::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<PathLockRequest> requests;
+  for (const PathView path : paths) requests.push_back({path, PathLockKind::subtree});
+  const Result<PathLockTable::Held> held = locks_.acquire(requests, ctx.deadline);
+  if (!held) return {paths.size(), FlaggedResult<void>(std::unexpected(held.error()))};
+  TrackedCall call{ctx};
+  std::vector<FlaggedResult<void>> results = remover_.remove_many(call, paths);
+  for (FlaggedResult<void>& result : results) add_flags(result, call.flags);
+  return results;
 }
 
 FlaggedResult<void> S3Backend::remove_all(const Context& ctx, PathView path, const VersionCondition& /*condition*/) {

@@ -65,6 +65,7 @@ class S3Backend final : public Backend, private ObjectLockSupport {
   // Sends no request, because directories exist implicitly.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
                              const VersionCondition& condition = {}) override;

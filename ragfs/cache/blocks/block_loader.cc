@@ -70,6 +70,13 @@ void BlockLoader::discard_invalid(const FileBlocks& file) {
   }
 }
 
+void BlockLoader::discard_skipped(const FileBlocks& file, Extent passed) {
+  const MutexLock lock(mutex_);
+  std::erase_if(loads_, [&](const std::shared_ptr<ExtentLoad>& load) {
+    return load->stream_begin == passed.begin && load->extent.end <= passed.end && load->file.is_same_version(file);
+  });
+}
+
 Deadline BlockLoader::remove_unused() {
   const MutexLock lock(mutex_);
   std::erase_if(loads_, [](const std::shared_ptr<ExtentLoad>& load) { return load->expiry.expired(); });

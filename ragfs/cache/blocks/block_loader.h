@@ -35,6 +35,9 @@ class BlockLoader {
   // Discards the running and finished loads (reads of adjacent blocks) for this version of the file, if a mutation has
   // invalidated their data. Every read must call this method before it uses any load.
   void discard_invalid(const FileBlocks& file);
+  // Discards the loads that the stream has passed, which would otherwise count against the limit of all read-ahead.
+  // `passed` begins where the stream began.
+  void discard_skipped(const FileBlocks& file, Extent passed);
   // Starts to load the blocks of `extent` in the background, as far as BlockConfig::max_buffered_bytes() allows.
   // `stream_begin` is the offset at which the reader began to read sequentially.
   void load_ahead(const FileBlocks& file, Extent extent, uint64_t stream_begin);

@@ -54,14 +54,17 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
   if (known.range_ignored) loader_.set_ranges_ignored();
   loader_.discard_invalid(file);
 
-  const uint64_t stream_begin = track(file.key_hash(), rest);
+  const Stream stream = track(file.key_hash(), rest, range.may_skip);
+  const uint64_t stream_begin = stream.extent.begin;
+  if (stream.has_gaps) loader_.discard_skipped(file, {stream_begin, rest.begin});
   const uint64_t streamed_bytes = rest.begin - stream_begin;
   // Do not read ahead while a mutation of the file is running, because the next read would discard the data.
   // `file.accepts_data_of(file)` detects that case: it is false if even the data that is read now would be invalid.
   const bool reads_ahead = streamed_bytes > config.block_bytes / 4 && file.accepts_data_of(file) &&
                            mount_.policy().cache_policy(target.path, CacheOp::read, ctx).may_prefetch;
   const auto segment_end = [&](uint64_t offset) { return Extent{0, offset}.aligned(config.segment_bytes()).end; };
-  const uint64_t load_end = reads_ahead ? segment_end(rest.end + 2 * streamed_bytes) : rest.end;
+  const uint64_t ahead_bytes = stream.has_gaps ? stream.window_bytes : 2 * streamed_bytes;
+  const uint64_t load_end = reads_ahead ? segment_end(rest.end + ahead_bytes) : rest.end;
   const bool is_parallel = reads_ahead || rest.end > segment_end(rest.begin + 1);
 
   RangeBuilder builder(rest.size(), range.may_split);
@@ -96,7 +99,7 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
   return fail(ErrorCode::too_large, fmt::format("{}: does not fit in memory; read it in parts", target.path.text()));
 }
 
-uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
+BlockReader::Stream BlockReader::track(uint64_t key_hash, Extent read, bool may_skip) {
   const auto is_continued = [&](const Stream& stream) {
     // A read counts as sequential even if it does not start exactly where the previous reads ended. The kernel sends
     // several reads of a file in the FUSE mount at once, and they may arrive out of order.
@@ -105,11 +108,21 @@ uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
            read.begin <= stream.extent.end + slack;
   };
   const MutexLock lock(mutex_);
-  const auto found = std::find_if(streams_.begin(), streams_.end() - 1, is_continued);
-  if (!is_continued(*found)) *found = {key_hash, read};
+  // Only the file's latest stream may continue after a gap. Random reads would often fall into the window of some
+  // other.
+  auto found = std::ranges::find(streams_, key_hash, &Stream::key_hash);
+  const bool skips = may_skip && found != streams_.end() && read.begin > found->extent.end &&
+                     read.begin <= found->extent.end + found->window_bytes;
+  if (!skips) found = std::find_if(streams_.begin(), streams_.end() - 1, is_continued);
+  if (!skips && !is_continued(*found)) *found = {key_hash, read};
   found->extent.end = std::max(found->extent.end, read.end);
+  found->has_gaps |= skips;
+  if (may_skip) {
+    found->window_bytes =
+        std::min(found->window_bytes + kWindowPerReadByte * read.size(), mount_.blocks().max_ahead_bytes());
+  }
   std::rotate(streams_.begin(), found, found + 1);
-  return streams_.front().extent.begin;
+  return streams_.front();
 }
 
 Error BlockReader::on_failure(const Context& ctx, const CachePath& target, Error error) {

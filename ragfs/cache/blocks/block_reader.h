@@ -3,8 +3,11 @@
 // ReadPath decides which version is read. A *stream* is a series of reads of one file, each of which starts near the
 // end of the previous one. For a stream, the BlockLoader loads ahead twice as many bytes as the stream has read so far,
 // up to BlockConfig::max_ahead_bytes().
-// Bounds: kMaxStreams streams are tracked. A new stream replaces the least recently used one.
-// Thread-safety: all methods may be called from any thread.
+// With ReadRange::may_skip, a stream may also have gaps, as when a program reads a few columns of a table. Its window
+// is kWindowPerReadByte times the bytes that it has read, with the same limit. A read that starts within the window
+// after the previous one continues the stream, and loads the next window ahead, because a request costs more than the
+// gap. Bounds: kMaxStreams streams are tracked. A new stream replaces the least recently used one. Thread-safety: all
+// methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -39,14 +42,17 @@ class BlockReader {
 
  private:
   static constexpr size_t kMaxStreams = 64;
+  static constexpr uint64_t kWindowPerReadByte = 32;
   struct Stream {
     uint64_t key_hash = 0;
     Extent extent;
+    uint64_t window_bytes = 0;  // only reads with ReadRange::may_skip increase it
+    bool has_gaps = false;
   };
 
   // Adds `read` to the stream (a series of sequential reads of one file) that it continues, or starts a new stream.
-  // Returns the offset at which the stream began.
-  uint64_t track(uint64_t key_hash, Extent read);
+  // Returns that stream.
+  Stream track(uint64_t key_hash, Extent read, bool may_skip);
   // Returns the error to report after blocks could not be loaded. If the file has been replaced or removed, that error
   // is stale_handle. In that case, and if access was denied, the method also deletes the file's cached entry.
   Error on_failure(const Context& ctx, const CachePath& target, Error error);

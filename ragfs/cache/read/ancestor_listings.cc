@@ -15,7 +15,8 @@ constexpr uint32_t kFirstFetchEntries = 1'000;  // one page of an S3 listing
 constexpr uint32_t kFetchGrowth = 10;
 constexpr size_t kPackedEntryBytes = 40;  // the size of one entry of a cached listing, without its name
 constexpr size_t kTypicalEntryBytes = 84;
-constexpr size_t kMaxAncestors = 8;  // the number of ancestors that are searched for one path
+constexpr size_t kMaxAncestors = 8;         // the number of ancestors that are searched for one path
+constexpr size_t kMaxMissingPerSearch = 2;  // in an object store, where each missing ancestor costs a round trip
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
@@ -172,6 +173,9 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
 
 CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
   CachedStat answer;
+  // OpenViking repeats its lookups of missing paths, so in its storage and in exclusive mounts the search is completed.
+  const bool may_pause = traits_.has_prefix_directories() && !mount_.omits_directory_check();
+  size_t missing = 0;
   for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir, ObjectKind::listing); dir = dir.parent()) {
     const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
     if (!listing) {
@@ -179,7 +183,9 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
       // `dir` is missing, so `path` is missing too. Continue with the parent anyway, in order to cache a listing that
       // answers later calls.
       answer = cached_not_found(path);
-      continue;
+      if (!may_pause || ++missing < kMaxMissingPerSearch) continue;
+      hints_.set(history_key(dir), kAbsentAncestor);  // the next search continues above `dir`
+      return answer;
     }
     const PathView child = child_toward(dir, path);
     const auto entry = std::ranges::find(**listing, child.name(), &FileInfo::name);

@@ -247,7 +247,8 @@ Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCa
   // wait for all pages of a large directory.
   FlightTicket<SharedListing> ticket =
       admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mix64(max_entries));
-  Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
+  Result<SharedListing> listing =
+      load_listing(ctx, mount, target, ticket, {.max_entries = max_entries, .ignores_kind_of_absence = true});
   if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
   return listing;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <concepts>
+#include <ranges>
 #include <type_traits>
 #include <utility>
 
@@ -25,8 +26,8 @@ using BatchResults = std::vector<Result<WriteResult>>;
 // as_batch() and fail_all() let Write::run() treat a single result as a batch of one.
 template <typename R>
 auto as_batch(R& result) {
-  if constexpr (std::same_as<R, BatchResults>) {
-    return std::span<Result<WriteResult>>(result);
+  if constexpr (std::ranges::range<R>) {
+    return std::span<typename R::value_type>(result);
   } else {
     return std::span<R>(&result, 1);
   }
@@ -34,8 +35,8 @@ auto as_batch(R& result) {
 
 template <typename R>
 R fail_all([[maybe_unused]] size_t count, const Error& error) {
-  if constexpr (std::same_as<R, BatchResults>) {
-    return BatchResults(count, Result<WriteResult>(std::unexpected(error)));
+  if constexpr (std::ranges::range<R>) {
+    return R(count, typename R::value_type(std::unexpected(error)));
   } else {
     return std::unexpected(error);
   }
@@ -75,7 +76,7 @@ template <typename R>
 BackendOutcome summarize_results(R& result) {
   const auto results = as_batch(result);
   return {.succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); }),
-          .aliased = flags_of(result).aliased,
+          .aliased = std::ranges::any_of(results, [](const auto& one) { return flags_of(one).aliased; }),
           .may_apply_late = std::ranges::any_of(results, [](const auto& one) { return may_apply_late(one); })};
 }
 
@@ -179,7 +180,7 @@ class WritePath::Write {
     Error error{.code = ErrorCode::timeout,
                 .message = "the path lock expired before the storage confirmed the change",
                 .client_safe = true,
-                .flags = {.aliased = flags_of(result).aliased, .may_apply_late = true},
+                .flags = {.aliased = summarize_results(result).aliased, .may_apply_late = true},
                 .effect = Effect::unknown};
     fail_successes(result, error);
     return result;
@@ -502,6 +503,18 @@ std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::s
   }
   Write write(*this, ctx, std::move(plan));
   return write.run(changes, [&](const Context& locked) { return backend_.copy_many(locked, write.hinted(items)); });
+}
+
+std::vector<FlaggedResult<void>> WritePath::remove_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Change> changes;
+  MutationPlan plan = new_plan();
+  for (const PathView path : paths) {
+    changes.push_back({path});
+    plan.lock(path, PathLockKind::exact);
+    plan.affect_path(path);
+  }
+  Write write(*this, ctx, std::move(plan));
+  return write.run(changes, [&](const Context& locked) { return backend_.remove_many(locked, paths); });
 }
 
 // --- Plans ---

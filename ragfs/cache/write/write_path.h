@@ -60,6 +60,8 @@ class WritePath {
   // run in any order; see are_independent() in file_system.h.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items);
+  // Likewise one mutation. It passes on the not_supported of Backend::remove_many().
+  std::vector<FlaggedResult<void>> remove_many(const Context& ctx, std::span<const PathView> paths);
 
   // Invalidates everything at and below `path` without changing the backend.
   Result<void> invalidate(const Context& ctx, PathView path);

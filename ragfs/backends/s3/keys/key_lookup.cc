@@ -7,6 +7,7 @@
 #include <set>
 
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/requests/key_range.h"
 #include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
@@ -30,32 +31,16 @@ Result<void> drop_unused_prefixes(const Bucket& bucket, const Context& ctx, std:
   return {};
 }
 
-// Removes from `keys` those that a flat listing of their range shows to be no conflict. The range may contain many
-// unrelated keys, so this reads only as many pages as the batch's own keys would fill.
+// Removes from `keys` the prefixes that one listing shows to be unused. The other keys are ancestors, and only a HEAD
+// shows that one of those is a deleted file.
 void drop_unlisted_keys(const Bucket& bucket, const Context& ctx, std::set<std::string>& keys) {
-  const auto is_prefix = [](const std::string& key) { return key.ends_with('/'); };
-  if (std::ranges::count_if(keys, is_prefix) < kMinPrefixesToList || bucket.is_known_hierarchical()) return;
-  const std::string first = *std::find_if(keys.begin(), keys.end(), is_prefix);
-  const std::string last = *std::find_if(keys.rbegin(), keys.rend(), is_prefix);
-  const std::string shared(first.begin(), std::ranges::mismatch(first, last).in1);
-  const std::string directory = shared.substr(0, shared.rfind('/') + 1);
-  const std::string after = first.substr(0, first.size() - 1);
-  std::set<std::string> listed;
-  bool is_complete = false;
-  size_t pages_left = keys.size() / 1000 + 1;
-  const auto on_page = [&](ListingPage&& page) {
-    for (ListedObject& object : page.objects) listed.insert(std::move(object.key));
-    is_complete = page.next.empty();
-    return --pages_left > 0;
-  };
-  (void)bucket.list(ctx, directory, /*by_directory=*/false, on_page, after);  // the other checks report an error
-  if (!is_complete && !bucket.is_known_sorted()) return;
-  std::erase_if(keys, [&](const std::string& key) {
-    // Only a HEAD shows that an ancestor is a deleted file.
-    if (!is_prefix(key)) return false;
-    const auto next = listed.lower_bound(key);
-    return next == listed.end() ? is_complete : !next->starts_with(key);
-  });
+  std::set<std::string> prefixes = keys;
+  std::erase_if(prefixes, [](const std::string& key) { return !key.ends_with('/'); });
+  if (std::ssize(prefixes) < kMinPrefixesToList) return;
+  const KeyRange range(bucket, ctx, prefixes);
+  for (const std::string& prefix : prefixes) {
+    if (range.proves_unused(prefix)) keys.erase(prefix);
+  }
 }
 
 // Interprets the listing of the prefix `key`, or the HEAD of the ancestor `key`.

@@ -1,9 +1,14 @@
 #include "ragfs/backends/s3/objects/object_remover.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <cctype>
+#include <map>
+#include <set>
 
 #include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/backends/s3/requests/key_range.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clients/s3/signature.h"
@@ -18,6 +23,13 @@ Result<void> remove_expected_version(const Bucket& bucket, TrackedCall& call, Pa
   RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket, call.ctx, file.key));
   const Result<Precondition> removed = bucket.remove(call, file.key, file.etag);
   return removed == Precondition::failed ? unexpected_version(path) : drop_value(removed);
+}
+
+Error error_of_failed_key(const FailedKey& failed) {
+  const bool is_refusal = failed.code == "AccessDenied";
+  return {.code = is_refusal ? ErrorCode::permission_denied : ErrorCode::io,
+          .message = fmt::format("s3 DELETE {}: {}: {}", failed.key, failed.code, failed.message),
+          .effect = is_refusal ? Effect::none : Effect::unknown};
 }
 
 }  // namespace
@@ -41,6 +53,43 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
   if (state.object) keys.push_back({state.object->key});
   if (state.marker && state.is_dir()) keys.push_back({*codec_.directory_key(path)});
   return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);
+}
+
+std::vector<FlaggedResult<void>> ObjectRemover::remove_many(TrackedCall& call, std::span<const PathView> paths) const {
+  if (const Result<void> locked = protect_removal(call.ctx); !locked)
+    return {paths.size(), FlaggedResult<void>(std::unexpected(locked.error()))};
+  std::vector<FlaggedResult<void>> results(paths.size(), fail(ErrorCode::not_supported, "not a listed file"));
+  std::map<std::string, size_t> indexes;  // by key
+  std::set<std::string> keys;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    // Only a probe tells which spelling an escaped path has.
+    if (!codec_.has_file_key(paths[i]) || codec_.is_escaped(paths[i])) continue;
+    indexes.emplace(*keys.insert(*codec_.file_key(paths[i])).first, i);
+  }
+  const KeyRange range(bucket_, call.ctx, keys);
+  std::erase_if(indexes, [&](const auto& entry) {
+    // An empty object may mark a directory of the same name (PathState::is_dir()).
+    const ListedObject* const object = range.find(entry.first);
+    return object == nullptr || (object->size == 0 && !range.proves_unused(entry.first + "/"));
+  });
+  if (indexes.empty()) return results;
+
+  Objects files;
+  for (const auto& entry : indexes) files.push_back({entry.first});
+  const Result<std::vector<FailedKey>> failed_keys = bucket_.try_remove_many(call, files, /*only_unchanged=*/false);
+  const auto set_all = [&](const Result<void>& result) {
+    for (const auto& entry : indexes) results[entry.second] = result;
+    return results;
+  };
+  if (!failed_keys) return set_all(std::unexpected(failed_keys.error()));
+  set_all({});
+  for (const FailedKey& failed : *failed_keys) {
+    const Result<void> error = std::unexpected(error_of_failed_key(failed));
+    // If the store has spelled the key differently, any of the files may be left.
+    if (!indexes.contains(failed.key)) return set_all(with_effect(Effect::unknown, error));
+    results[indexes.at(failed.key)] = error;
+  }
+  return results;
 }
 
 Result<ObjectRemover::Objects> ObjectRemover::hidden_children(const Context& ctx, PathView path,

@@ -18,6 +18,8 @@ class ObjectRemover {
   // As in FileSystem.
   Result<void> remove(TrackedCall& call, PathView path) const;
   Result<void> remove_all(TrackedCall& call, PathView path) const;
+  // As in Backend. Removes the paths that one listing shows to be files.
+  std::vector<FlaggedResult<void>> remove_many(TrackedCall& call, std::span<const PathView> paths) const;
   // May also return true for a lock file that was already missing.
   Result<bool> compare_and_remove(TrackedCall& call, PathView path, std::string_view expected, Content content) const;
 

@@ -146,6 +146,7 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
   RAGFS_ASSIGN_OR_RETURN(put.key, keys_.key_to_write(call.ctx, path));
   put.options = put_options(path);
+  put.options.may_estimate_time = options.may_estimate_time;
   if (only_new) return put_new(call, path, std::move(put), options.hints);
 
   if (can_put_over_known_state(call, put, options.cached)) {

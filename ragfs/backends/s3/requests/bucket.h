@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "ragfs/backends/s3/requests/request_group.h"
+#include "ragfs/backends/s3/requests/unchecked_write.h"
 #include "ragfs/backends/s3/requests/whole_objects.h"
 #include "ragfs/file_system.h"
 
@@ -62,6 +63,7 @@ struct PutOptions {
   Pairs kept_headers = {};  // of the object that is copied or partly rewritten
   // The write may replace any version. It has a condition only so that a late copy of its request fails.
   bool is_overwrite = false;
+  bool may_estimate_time = false;  // as in WriteOptions; the write does not wait for the HEAD of `confirm`
   bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
 
@@ -178,6 +180,9 @@ class Bucket {
   // With `only_unchanged`, objects whose ETag has changed are kept if the store supports conditional deletes.
   // Errors: io or permission_denied, with the first key that was not deleted and the number of such keys.
   Result<void> remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const;
+  // Like remove_many(), but returns the keys that the store has not deleted. Errors: those of the requests.
+  Result<std::vector<FailedKey>> try_remove_many(TrackedCall& call, std::span<const ListedObject> objects,
+                                                 bool only_unchanged) const;
   // Like remove_many(), but deletes files before markers. Stores backed by a file system only delete the marker of an
   // empty directory.
   Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
@@ -269,6 +274,7 @@ class Bucket {
 
   const std::unique_ptr<Endpoint> endpoint_;
   mutable WholeObjects whole_objects_;
+  mutable UncheckedWrite unchecked_write_;
 };
 
 }  // namespace ragfs::s3

@@ -14,6 +14,7 @@
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/bucket.h"
+#include "ragfs/backends/s3/requests/key_range.h"
 #include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/outcome_checks.h"
@@ -27,6 +28,7 @@ namespace ragfs::s3 {
 namespace {
 
 constexpr size_t kMaxDeleteBatchKeys = 1000;
+constexpr size_t kMinWritesToList = 8;          // fewer modification times are cheaper to read with HEADs
 constexpr uint64_t kMaxLoadedBytes = 64 << 20;  // of a DataSource, unless one part is larger
 
 // Drops the oldest IDs until they fit beside the user's metadata. An outcome is then unknown more often.
@@ -307,10 +309,20 @@ void Bucket::send_small(TrackedCall& call, const std::vector<Put>& puts, std::sp
       const int64_t date_ns = parse_http_time(response->http.header("date"));
       write.time = times.derive(sent_ns[n], date_ns, Clock::system().monotonic_ns());
     }
+    const Put& put = puts[indexes[n]];
+    if (put.options.may_estimate_time && std::exchange(write.confirm, false) && config().confirm_writes &&
+        write.time.needs_head && write.time.mtime_ns != 0) {
+      unchecked_write_.exchange({{put.key, write.meta.write_ids, write.time}});
+    }
     write.response = std::move(response);
     return {};
   };
+  const std::optional<UncheckedWrite::Write> earlier = unchecked_write_.exchange(std::nullopt);
+  const size_t head_id = earlier ? group->start(head_request(earlier->key)) : 0;
   (void)run_requests(*group, indexes.size(), make_request, on_response);  // on_response never fails
+  if (!earlier) return;
+  const std::optional<ObjectMeta> found = parse_head(group->wait(head_id)).value_or(std::nullopt);
+  if (found && found->write_ids == earlier->write_ids) times.on_head(earlier->time, found->mtime_ns);
 }
 
 std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
@@ -322,6 +334,17 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
     const bool needs_head = config().confirm_writes && sent[i].confirm && sent[i].time.needs_head;
     if (response && response->ok() && needs_head) to_check.push_back(i);
   }
+  if (to_check.size() >= kMinWritesToList) {
+    std::set<std::string> unconfirmed;
+    for (const size_t i : to_check) unconfirmed.insert(keys[i]);
+    const KeyRange range(*this, ctx, unconfirmed);
+    std::erase_if(to_check, [&](size_t i) {
+      const ListedObject* const listed = range.find(keys[i]);
+      if (listed == nullptr) return false;
+      heads[i] = ObjectMeta{listed->size, listed->mtime_ns, listed->etag, sent[i].meta.write_ids};
+      return true;
+    });
+  }
   send_all(
       ctx, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
       [&](size_t n, Result<S3Response> response) { heads[to_check[n]] = parse_head(std::move(response)); });
@@ -331,7 +354,7 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
   return results;
 }
 
-// `current` is the result of a HEAD after the write; it holds nullopt if none was sent.
+// `current` is the result of a HEAD or a listing after the write; it holds nullopt if none was sent.
 Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
                                         const Result<std::optional<ObjectMeta>>& current) const {
   RAGFS_RETURN_IF_ERROR(sent.response);
@@ -468,8 +491,8 @@ Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const Li
                       });
 }
 
-Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
-  if (objects.empty()) return {};
+Result<std::vector<FailedKey>> Bucket::try_remove_many(TrackedCall& call, std::span<const ListedObject> objects,
+                                                       bool only_unchanged) const {
   RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
   std::vector<FailedKey> failed_keys;
   const bool needs_single_conditions =
@@ -487,7 +510,13 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
     done = with_effect(Effect::unknown, remove_individually(group, retried, only_unchanged, failed_keys));
   }
   const bool is_one_request = objects.size() <= (in_batches ? kMaxDeleteBatchKeys : 1);
-  if (!done) return is_one_request ? done : with_effect(Effect::unknown, done);
+  RAGFS_RETURN_IF_ERROR(is_one_request ? done : with_effect(Effect::unknown, done));
+  return failed_keys;
+}
+
+Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
+  if (objects.empty()) return {};
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed_keys, try_remove_many(call, objects, only_unchanged));
   if (failed_keys.size() < objects.size()) call.effect = Effect::partial;
   if (failed_keys.empty()) return {};
   const auto is_refusal = [](const FailedKey& key) {
