@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <cmath>
 #include <cstring>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
@@ -21,9 +22,12 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/scalars.h"
 #include "ragfs/fs/append_or_create.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/errno_of.h"
 #include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/with_parents.h"
 #include "ragfs/runtime/tree/index_guard.h"
+#include "ragfs/runtime/tree/openviking_locks.h"
 #include "ragfs/runtime/tree/tree_choice.h"
 
 namespace ragfs::python {
@@ -31,6 +35,7 @@ namespace {
 
 constexpr uint64_t kTreeChunkBytes = 32 << 20;  // bounds the memory that a large read needs besides its result
 constexpr int64_t kTreeCloseTimeoutMs = 5'000;
+constexpr size_t kTreeCheckThreads = 16;
 
 // The size, modification time and version of a file: FileMeta in a form that Python can hold.
 using FileState = std::tuple<uint64_t, int64_t, py::bytes>;
@@ -78,6 +83,13 @@ T value_or_os_error(Result<T> result, const py::handle path) {
 }
 
 Path tree_path_of(const py::str& path) { return value_or_os_error(Path::parse(name_bytes(path)), path); }
+
+std::vector<Path> tree_paths_of(const std::vector<py::str>& names) {
+  std::vector<Path> paths;
+  paths.reserve(names.size());
+  for (const py::str& name : names) paths.push_back(tree_path_of(name));
+  return paths;
+}
 
 // The texts of fsspec_info(). They are created once and never freed, because a listing needs them for each entry.
 struct FsspecWords {
@@ -216,6 +228,7 @@ class BoundTree {
   py::object read_part(const py::str& name, const FileState& state, uint64_t offset, uint64_t size) {
     const Path path = tree_path_of(name);
     FileReader reader(fs(), path, offset, size);
+    reader.allow_skips();
     reader.expect({.size = std::get<0>(state), .mtime_ns = std::get<1>(state), .version = std::get<2>(state)});
     py::object out = checked_object(PyBytes_FromStringAndSize(nullptr, static_cast<Py_ssize_t>(size)));
     char* const buffer = PyBytes_AS_STRING(out.ptr());
@@ -282,6 +295,24 @@ class BoundTree {
     return mount && mount->file_system->traits().costs.streams_writes;
   }
 
+  // True if a directory exists as soon as it has a file, as in S3.
+  bool implies_directories(const py::str& name) const {
+    const Result<Mount> mount = instance_->table().mount_of(tree_path_of(name));
+    return mount && mount->file_system->traits().has_prefix_directories();
+  }
+
+  // Tries all paths, which must be distinct, and then raises the first error.
+  void write_many(const std::vector<py::str>& names, const std::vector<py::buffer>& contents) {
+    const std::vector<Path> paths = tree_paths_of(names);
+    std::deque<WriteData> buffers;
+    std::vector<WriteItem> items;
+    items.reserve(paths.size());
+    for (size_t i = 0; i < paths.size(); ++i) {
+      items.emplace_back(paths[i].view(), buffers.emplace_back(contents.at(i)).view());
+    }
+    raise_first(without_gil([&] { return write_many_with_parents(fs(), context(), items); }), names);
+  }
+
   // If `version` is not empty, this and write_from() replace only that version of the file, and else raise ESTALE.
   void write(const py::str& name, const py::buffer& data, bool must_be_new, const std::string& version,
              uint32_t mode_mask) {
@@ -309,12 +340,12 @@ class BoundTree {
     creating(name, [&](const Context& ctx, PathView path) { return fs().touch(ctx, path); });
   }
 
-  void mkdir(const py::str& name, bool with_parents, uint32_t mode) {
+  void mkdir(const py::str& name, bool creates_parents, uint32_t mode) {
     const auto make = [&](const Context& ctx, PathView path) -> Result<void> {
       if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
       return fs().mkdir(ctx, path, mode);
     };
-    if (with_parents) {
+    if (creates_parents) {
       creating(name, make);
       return;
     }
@@ -323,13 +354,38 @@ class BoundTree {
   }
 
   // `accepted_risk` is the number of an IndexRisk.
-  void check_removal(const py::str& name, bool recursive, uint8_t accepted_risk) {
-    const Path path = tree_path_of(name);
-    blocking(name, [&] { return guard(accepted_risk).check_removal(context(), path, recursive); });
+  void check_removals(const std::vector<py::str>& names, bool recursive, uint8_t accepted_risk) {
+    const std::vector<Path> paths = tree_paths_of(names);
+    std::vector<PathLockRequest> locks;
+    locks.reserve(paths.size());
+    for (const Path& path : paths) locks.push_back({path, recursive ? PathLockKind::subtree : PathLockKind::exact});
+    std::vector<Result<void>> results(paths.size());
+    without_gil([&] {
+      // One search for OpenViking's storage serves all checks. They repeat it after an error, and report that.
+      OpenVikingLocks* const storages = instance_->openviking_locks();
+      if (storages != nullptr && locks.size() > 1) (void)storages->find(context(), locks);
+      run_in_parallel({}, {kTreeCheckThreads}, paths.size(), [&](size_t i) {
+        results[i] = guard(accepted_risk).check_removal(context(), paths[i], recursive);
+      });
+    });
+    raise_first(results, names);
+  }
+
+  // Returns the error of each path, or None. A refusal of the index guard is raised before the first removal.
+  py::list remove_many(const std::vector<py::str>& names, uint8_t accepted_risk) {
+    check_removals(names, /*recursive=*/false, accepted_risk);
+    const std::vector<Path> paths = tree_paths_of(names);
+    const std::vector<PathView> views(paths.begin(), paths.end());
+    const auto results = without_gil([&] { return fs().remove_many(context(), views); });
+    py::list errors;
+    for (size_t i = 0; i < names.size(); ++i) {
+      errors.append(results[i] ? py::object(py::none()) : os_error_object(results[i].error(), names[i]));
+    }
+    return errors;
   }
 
   void remove(const py::str& name, bool recursive, uint8_t accepted_risk) {
-    check_removal(name, recursive, accepted_risk);
+    check_removals({name}, recursive, accepted_risk);
     const Path path = tree_path_of(name);
     blocking(name, [&] { return recursive ? fs().remove_all(context(), path) : fs().remove(context(), path); });
   }
@@ -360,7 +416,7 @@ class BoundTree {
       const Context ctx = context();
       Result<void> renamed = fs().rename(ctx, from, to);
       if (!lacks_parent(renamed) || !fs().stat(ctx, from)) return renamed;
-      RAGFS_RETURN_IF_ERROR(fs().ensure_parent_dirs(ctx, to, kDefaultDirMode));
+      RAGFS_RETURN_IF_ERROR(create_missing_parents(fs(), ctx, to));
       return fs().rename(ctx, from, to);
     });
     return true;
@@ -372,6 +428,8 @@ class BoundTree {
 
   WriteOptions write_options(PathView path, const std::string& version, uint32_t mode_mask) const {
     WriteOptions options{.mode_mask = mode_mask};
+    // If the next read asks the storage anyway, caching the file would not save it a request.
+    options.may_estimate_time = instance_->checks_content(path);
     if (version.empty()) return options;
     const Result<Mount> mount = instance_->table().mount_of(path);
     if (mount && mount->file_system->traits().guarantees.checks_file_conditions()) {
@@ -393,31 +451,25 @@ class BoundTree {
     return ctx;
   }
 
-  template <typename T>
-  static bool lacks_parent(const Result<T>& result) {
-    return !result && result.error().code == ErrorCode::not_found && result.error().effect == Effect::none;
-  }
-
   // Runs `call` without the GIL. Returns its value, or raises its error for the path `name`.
   template <typename Call>
   static typename std::invoke_result_t<Call>::value_type blocking(const py::str& name, const Call& call) {
     return value_or_os_error<typename std::invoke_result_t<Call>::value_type>(without_gil(call), name);
   }
 
-  // The parent usually exists, so it is created only after a first attempt has failed.
   template <typename Create>
   void creating(const py::str& name, const Create& create) {
     const Path path = tree_path_of(name);
-    blocking(name, [&]() -> Result<void> {
-      const Context ctx = context();
-      auto created = create(ctx, path);
-      if (lacks_parent(created)) {
-        RAGFS_RETURN_IF_ERROR(fs().ensure_parent_dirs(ctx, path, kDefaultDirMode));
-        created = create(ctx, path);
-      }
-      if (!created) return std::unexpected(std::move(created.error()));
-      return {};
-    });
+    const Context ctx = context();
+    blocking(name, [&] { return with_parents(fs(), ctx, path, [&] { return create(ctx, path); }); });
+  }
+
+  // Raises the first error of a batch.
+  template <typename Results>
+  static void raise_first(const Results& results, const std::vector<py::str>& names) {
+    for (size_t i = 0; i < names.size(); ++i) {
+      if (!results[i]) throw_object(os_error_object(results[i].error(), names[i]));
+    }
   }
 
   const int64_t timeout_ms_;  // of each call; 0 = none
@@ -487,7 +539,10 @@ void bind_tree(py::module_& module) {
       .def("append", &BoundTree::append, arg("path"), arg("data"))
       .def("touch", &BoundTree::touch, arg("path"))
       .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"), arg("mode") = kDefaultDirMode)
-      .def("check_removal", &BoundTree::check_removal, arg("path"), arg("recursive"), arg("accepted_risk"))
+      .def("implies_directories", &BoundTree::implies_directories, arg("path"))
+      .def("write_many", &BoundTree::write_many, arg("paths"), arg("contents"))
+      .def("check_removals", &BoundTree::check_removals, arg("paths"), arg("recursive"), arg("accepted_risk"))
+      .def("remove_many", &BoundTree::remove_many, arg("paths"), arg("accepted_risk"))
       .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))
       .def("copy", &BoundTree::copy, arg("source"), arg("target"))

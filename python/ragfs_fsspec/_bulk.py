@@ -128,14 +128,16 @@ def parents_first(copies: list[tuple[str, str]]) -> list[list[tuple[str, str]]]:
     return [stages[depth] for depth in sorted(stages)]
 
 
-def concurrently(work: Callable[[Item], Value], items: Iterable[Item], may_overlap: bool = True) -> Iterator[Value]:
+def concurrently(
+    work: Callable[[Item], Value], items: Iterable[Item], may_overlap: bool = True, threads: int = THREADS
+) -> Iterator[Value]:
     """Like map(). The module releases the GIL, so the requests of the threads overlap."""
     remaining = iter(items)
     while batch := list(itertools.islice(remaining, BATCH_SIZE)):
-        yield from _in_threads(work, batch) if may_overlap and len(batch) > 1 else map(work, batch)
+        yield from _in_threads(work, batch, threads) if may_overlap and len(batch) > 1 else map(work, batch)
 
 
-def _in_threads(work: Callable[[Item], Value], batch: list[Item]) -> Iterator[Value]:
+def _in_threads(work: Callable[[Item], Value], batch: list[Item], max_threads: int) -> Iterator[Value]:
     """Uses no ThreadPoolExecutor, because that refuses tasks from the moment the main thread ends."""
     results: list[Future[Value]] = [Future() for _ in batch]
     waiting = collections.deque(zip(batch, results))
@@ -152,7 +154,7 @@ def _in_threads(work: Callable[[Item], Value], batch: list[Item]) -> Iterator[Va
     threads: list[threading.Thread] = []
     try:
         with contextlib.suppress(RuntimeError):  # Python 3.12 and later start no thread at exit
-            while waiting and len(threads) < min(THREADS, len(batch)):
+            while waiting and len(threads) < min(max_threads, len(batch)):
                 thread = threading.Thread(target=serve, name="ragfs")
                 thread.start()
                 threads.append(thread)

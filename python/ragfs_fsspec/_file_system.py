@@ -8,6 +8,7 @@ import contextlib
 import errno
 import hashlib
 import io
+import itertools
 import os
 import posixpath
 import shutil
@@ -24,7 +25,7 @@ from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.utils import stringify_path
 
-from ragfs_fsspec import _bulk, _copies, _downloads, _names, _privacy, _trees
+from ragfs_fsspec import _batches, _bulk, _copies, _downloads, _names, _privacy, _trees
 from ragfs_fsspec._bulk import Name, Names
 from ragfs_fsspec._files import (
     BLOCK_BYTES,
@@ -371,8 +372,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
 
     def pipe(self, path: "Name | Mapping[str, ReadableBuffer]", value: Any = None, **options: Any) -> None:
         given = path.items() if isinstance(path, Mapping) else [(path, value)]
-        items = {self._strip_protocol(name): data for name, data in given}
-        list(_bulk.concurrently(lambda name: self.pipe_file(name, items[name], **options), items))
+        items = {self._strip_protocol(name): memoryview(data) for name, data in given}
+        in_batches = len(items) > 1 and self._may_batch(options.get("mode", "overwrite"))
+        left = _batches.pipe_small(self._tree, items) if in_batches else list(items)
+        list(_bulk.concurrently(lambda name: self.pipe_file(name, items[name], **options), left))
+
+    def _may_batch(self, mode: str) -> bool:
+        """A batch always replaces its files, and stores them at once."""
+        return not _must_be_new(mode) and not self._intrans
 
     def touch(self, path: Name, truncate: bool = True, **_: object) -> None:
         if truncate:
@@ -413,23 +420,32 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         if recursive and maxdepth is None:
             names = set(_bulk.expand(self, path, False, None, is_removed=True))
             outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
-            self._check_removals(outermost, recursive=True)
-            list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), outermost))
+            self._remove_trees(outermost)
             return
         names = set(_bulk.expand(self, path, recursive, maxdepth, is_removed=True))
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
-        self._check_removals(sorted(names - {"/"}), recursive=False)
-        list(_bulk.concurrently(self.rm_file, sorted(names - directories)))
+        # A refusal says that nothing was changed, so it must precede the first removal.
+        self._tree.check_removals(sorted(names - {"/"}), False, self._accepted_risk)
+        _batches.remove(self._tree, names - directories, self._accepted_risk)
         self._remove_emptied(directories)
 
     def _refuse_empty_name(self, paths: Names) -> None:
         if "" in _bulk.as_list(paths):
             raise _names.empty_name_error(has_entries=bool(self._checked().find("/", 1, withdirs=True)[1:]))
 
-    def _check_removals(self, names: list[str], recursive: bool) -> None:
-        """A refusal says that nothing was changed, so it must precede the first removal."""
+    def _remove_trees(self, names: list[str]) -> None:
+        def is_file(name: str) -> bool:
+            with contextlib.suppress(OSError):  # the removal reports it
+                return self.isfile(name)
+            return False
+
+        files = set(itertools.compress(names, _bulk.concurrently(is_file, names))) if len(names) > 1 else set()
+        others = [name for name in names if name not in files]
         if len(names) > 1:
-            list(_bulk.concurrently(lambda name: self._tree.check_removal(name, recursive, self._accepted_risk), names))
+            self._tree.check_removals(sorted(files), False, self._accepted_risk)
+            self._tree.check_removals(others, True, self._accepted_risk)
+        _batches.remove(self._tree, files, self._accepted_risk, recursive=True)
+        list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), others))
 
     def _remove_emptied(self, directories: set[str]) -> None:
         for directory in sorted(directories - {"/"}, reverse=True):
@@ -535,7 +551,16 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
         def put_one(source: str, target: str, callback: Callback) -> None:
             self._put(source, target, callback, mode, ignored)
 
-        _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one)
+        def put_small(stage: _batches.Pairs, copies: _batches.Pairs) -> _batches.Pairs:
+            # A batch would give its files the default permissions.
+            masks = {
+                pair: _privacy.mask_for_put(pair[0], _privacy.place_of(self._tree, pair[1]), ignored) for pair in stage
+            }
+            public = [pair for pair in stage if not masks[pair]]
+            return [pair for pair in stage if masks[pair]] + _batches.put_small(self._tree, public, copies, callback)
+
+        batch = put_small if self._may_batch(mode) else None
+        _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one, batch=batch)
 
 
 def _must_be_new(mode: str) -> bool:
@@ -554,7 +579,10 @@ def _transfer(
     callback: Callback,
     copy_one: Callable[..., None],
     check_one: Callable[[str, str], None] | None = None,
+    batch: Callable[[_batches.Pairs, _batches.Pairs], _batches.Pairs] | None = None,
 ) -> None:
+    """`batch(stage, copies)` makes some of the copies of a stage together, and returns the others."""
+
     def copy_pair(pair: tuple[str, str]) -> None:
         with callback.branched(*pair) as child:
             copy_one(*pair, callback=child)
@@ -565,5 +593,6 @@ def _transfer(
     callback.set_size(len(copies))
     may_overlap = _bulk.are_independent(copies, source_fs is target_fs)
     for stage in _bulk.parents_first(copies) if may_overlap else [copies]:
-        for _ in _bulk.concurrently(copy_pair, stage, may_overlap):
+        left = batch(stage, copies) if batch and may_overlap and len(copies) > 1 else stage
+        for _ in _bulk.concurrently(copy_pair, left, may_overlap):
             callback.relative_update(1)

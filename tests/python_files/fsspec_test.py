@@ -64,6 +64,10 @@ def test_requests_and_failures_of_s3(tmp_path, minio, s3_root):
     run_cases("request_cases.py", tmp_path, s3_root)
 
 
+def test_batches_in_s3(tmp_path, minio, s3_root):
+    run_cases("batch_cases.py", tmp_path, s3_root)
+
+
 FIND_PROTOCOL = """
 import fsspec, sys, upath
 fsspec.filesystem("ragfs", root=sys.argv[1]).pipe("/a", b"text")
