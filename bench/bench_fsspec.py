@@ -6,6 +6,8 @@
 A cold row is the first read of its files by a file system that is already connected. A warm row repeats that read.
 Each round has a new copy of the files, and new file systems in a shuffled order. A ratio is the geometric mean of the
 rows in one round; a warm row counts the faster of the two peers.
+
+fsspec_requests.py then counts the S3 requests of other calls, which needs no optimized build.
 """
 
 import argparse
@@ -24,6 +26,7 @@ from typing import Any
 import fsspec
 
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from fsspec_requests import TARGETS, measure_requests
 from harness.command import succeeds
 from harness.config import HITS
 from harness.workers import worker_env
@@ -147,12 +150,13 @@ def measure(rounds: int, direct_endpoint: str) -> None:
     progress("a second writer")
     command = ("--root", f"s3://{BUCKET}/inside", "write", "--parents")
     stale = count_stale_reads("inside", lambda path, text: succeeds(*command, path, text))
-    # The proxy does not support the `Expect: 100-continue` of these uploads.
     other = fsspec.filesystem("s3", endpoint_url=direct_endpoint)
     outside = count_stale_reads("outside", lambda path, text: other.pipe(f"{BUCKET}/outside/{path}", text.encode()))
     result |= {"stale_reads": stale["ragfs"], "checked_reads": 2 * CHANGES, "stale": stale, "stale_outside": outside}
     print_table(f"stale reads of {2 * CHANGES}", {"RAGFS writes": stale, "another program writes": outside})
-    print_targets(result, {"warm_over_best_peer": ">= 2", "cold_over_s3fs": ">= 1", "stale_reads": "== 0"})
+    progress("requests")
+    result |= measure_requests(direct_endpoint)
+    print_targets(result, {"warm_over_best_peer": ">= 2", "cold_over_s3fs": ">= 1", "stale_reads": "== 0"} | TARGETS)
     print(json.dumps(result))
 
 

@@ -754,6 +754,16 @@ def fsspec(result: dict) -> list[str]:
         ]
         return table([title, *names.values(), column], [*rows, ["geometric mean", "", "", "", cell(result, key)]])
 
+    calls = {
+        "pipe": "`pipe()` of 100 new files",
+        "put": "`put()` of 274 files in 33 directories",
+        "rm": "`rm()` of 100 files",
+        "write": "one small file",
+        "first_write": "the first file of a directory",
+        "missing": "`exists()` below four missing directories",
+        "parquet": "2 of 20 columns of Parquet, 19 MB",
+        "large_parquet": "the same, 97 MB",
+    }
     writers = {"stale": "another process of RAGFS", "stale_outside": "a program without RAGFS"}
     return [
         f"Each S3 request takes {result['s3_latency_ms']} ms longer. Rounds: {result['rounds']}.",
@@ -762,5 +772,9 @@ def fsspec(result: dict) -> list[str]:
         table(
             [f"stale reads of {result['checked_reads']}, right after a write by", *names.values()],
             ([label, *(result[key][fs] for fs in names)] for key, label in writers.items()),
+        ),
+        table(
+            ["call", "requests", "rounds", "requests of s3fs", "rounds of s3fs"],
+            ([calls[name], *row.values()] for name, row in result.get("requests", {}).items()),
         ),
     ]

@@ -55,15 +55,18 @@ class DelayingProxy:
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
         unanswered = []
         await asyncio.gather(
-            self._pass_requests(from_client, to_server, unanswered),
+            self._pass_requests(from_client, to_client, to_server, unanswered),
             self._pass_replies(from_server, to_client, unanswered),
         )
         self._relays.remove(asyncio.current_task())
 
-    async def _pass_requests(self, reader, writer, unanswered: list[Request]) -> None:
+    async def _pass_requests(self, reader, to_client, writer, unanswered: list[Request]) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
             while True:
                 head = await reader.readuntil(b"\r\n\r\n")
+                head, expects_reply = re.subn(rb"(?i)\r\nexpect: *100-continue", b"", head)
+                if expects_reply:  # the request is passed on only with its body
+                    to_client.write(b"HTTP/1.1 100 Continue\r\n\r\n")
                 length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
                 body = await reader.readexactly(int(length[1])) if length else b""
                 self.requests.append(describe(head, body))
