@@ -14,6 +14,11 @@ class Fixtures(abstract.AbstractFixtures):
         return fsspec.filesystem("ragfs", root=os.environ["RAGFS_TEST_ROOT"] or tmp_path_factory.mktemp("tree"))
 
     @pytest.fixture
+    def local_fs(self):
+        """pytest warns about the form that this fixture has in the oldest fsspec."""
+        return fsspec.filesystem("file", auto_mkdir=True)
+
+    @pytest.fixture
     def fs_path(self):
         return "/suite"
 

@@ -11,8 +11,8 @@ from harness.support import ROOT, build_package, installed_tool, run
 from harness.workers import worker_env
 
 pytestmark = pytest.mark.integration
-# Large files only test our own code, and zarr needs a later fsspec.
-CASES_FOR_OLDEST = "not large and not zarr"
+# pandas and zarr need a later fsspec. The other cases are slow, and do not depend on its version.
+CASES_FOR_OLDEST = "not (pandas or zarr or duckdb or large or cycle or program or process or fork)"
 
 
 def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False) -> None:

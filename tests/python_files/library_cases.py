@@ -127,7 +127,7 @@ def test_an_exception_in_the_block_of_fsspec_open_keeps_the_old_file(fs, root, m
     assert fs.cat(["/a", "/b"]) == {"/a": b"old", "/b": b"old"}
 
 
-def test_a_program_can_save_its_files_while_it_handles_an_exception(fs, root):
+def test_a_handler_of_an_exception_can_save_files_with_fsspec_and_pandas(fs, root):
     opened = fsspec.open("ragfs:///closed", "w", root=root)
     opened.open().write("a\n1\n")
     with contextlib.suppress(KeyboardInterrupt), fsspec.open("ragfs:///lost", "w", root=root):
