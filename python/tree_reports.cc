@@ -10,7 +10,7 @@ namespace ragfs::python {
 namespace {
 
 // Returns the HTTP requests of a mount in S3. Other backends do not count requests, so their calls stand in for them.
-uint64_t requests_of(const MountedBackend& mount) {
+uint64_t storage_requests_of(const MountedBackend& mount) {
   uint64_t requests = 0;
   for (const BackendMetric& metric : mount.backend->metrics()) {
     if (metric.name == "ragfs_s3_requests_total") requests += static_cast<uint64_t>(metric.value);
@@ -25,7 +25,7 @@ uint64_t requests_of(const MountedBackend& mount) {
 py::dict tree_stats(const Instance& instance) {
   uint64_t requests = 0;
   const CacheReport report = without_gil([&] {
-    for (const MountedBackend& mount : instance.backends()) requests += requests_of(mount);
+    for (const MountedBackend& mount : instance.backends()) requests += storage_requests_of(mount);
     return instance.cache_report();
   });
   py::dict coordination;
