@@ -415,6 +415,7 @@ TEST_F(S3Faults, DirectoryRenameDeletesTheEmptyObjectOfTheSameName) {
   proxy.set_handler([&](const ProxyRequest& request) {
     if (!request.target.ends_with("/d")) return ProxyAction();
     if (request.method == "GET" && !exists) return ProxyAction::status(404, error_body("NoSuchKey"));
+    if (request.method == "GET" && request.head.contains("range:")) return ProxyAction::status(416);
     if (request.method == "DELETE") exists = false;
     return ProxyAction::status(request.method == "DELETE" ? 204 : exists ? 200 : 404);
   });

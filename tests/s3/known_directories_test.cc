@@ -29,7 +29,7 @@ TEST_F(S3KnownDirectories, OutlastMutationsInAndBesideThem) {
   put("/a/old", "x");
   EXPECT_EQ(mkdir("/a"), "already_exists");
   expect_known("/a");
-  EXPECT_EQ(count_requests([&] { EXPECT_EQ(mkdir("/a/d"), "ok"); }), 3U) << "a HEAD, a listing and a PUT";
+  EXPECT_EQ(count_requests([&] { EXPECT_EQ(mkdir("/a/d"), "ok"); }), 3U) << "a lookup, a listing and a PUT";
   expect_known("/a/d");
   expect_known("/a");
   write(*ours, "/a/d/f");

@@ -144,7 +144,7 @@ TEST_F(S3Layout, BulkCopyAndRenameNeedTwoRequestsPerFile) {
     for (const auto& copied : fs->copy_many(ctx, items)) ASSERT_EQ(kind(copied), "ok");
   });
   EXPECT_GE(copying, kObjects);
-  EXPECT_LE(copying, 2 * kObjects + kObjects / 50 + kPages + 1) << "and a HEAD per new directory";
+  EXPECT_LE(copying, 2 * kObjects + kObjects / 50 + kPages + 1) << "and a lookup per new directory";
   EXPECT_EQ(get(to.back()), "x");
   // Besides the copies: two listings of the source, one of the target, the batch deletes, a probe of both paths, and
   // the creation and deletion of two move markers, one of which is updated once.

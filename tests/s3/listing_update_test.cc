@@ -51,7 +51,7 @@ class S3ListingUpdates : public S3TwoNodes {
 TEST_F(S3ListingUpdates, OwnWritesNeedNoNewListing) {
   put("/a/old", "x");
   compare({"/", "/a"});
-  EXPECT_EQ(count_requests([&] { EXPECT_EQ(mkdir("/a/d"), "ok"); }), 2U) << "a PUT and a concurrent HEAD";
+  EXPECT_EQ(count_requests([&] { EXPECT_EQ(mkdir("/a/d"), "ok"); }), 2U) << "a PUT and a concurrent lookup";
   EXPECT_EQ(count_requests([&] { EXPECT_EQ(mkdir("/a/d/e?"), "ok"); }), 2U);
   EXPECT_EQ(compare({"/", "/a", "/a/d", "/a/d/e?"}), 0U);
   write(*ours, "/a/d/f");
@@ -319,9 +319,9 @@ TEST_F(S3ListingUpdates, ARecursiveRemoveSendsItsLookupsTogether) {
   const auto overlapped = std::make_shared<std::atomic<int>>(0);
   proxy.set_handler([=](const ProxyRequest& request) {
     if (request.method != "HEAD" && request.method != "GET") return ProxyAction();
-    const bool is_head = request.method == "HEAD";
-    (is_head ? probed : listed)->set();
-    if ((is_head ? listed : probed)->wait_until(Deadline::in_ms(15'000))) ++*overlapped;
+    const bool is_lookup = !request.target.contains('?');
+    (is_lookup ? probed : listed)->set();
+    if ((is_lookup ? listed : probed)->wait_until(Deadline::in_ms(15'000))) ++*overlapped;
     return ProxyAction();
   });
   EXPECT_EQ(count_requests([&] { EXPECT_TRUE(fs->remove_all(ctx, P("/d"))); }), 3U);

@@ -32,19 +32,19 @@ class S3WriteHints : public S3TwoNodes {
     ASSERT_TRUE(ours->create(ctx, P("/a/d/first")));
     list("/a/d");
   }
-  // The checks that `operation` sends: "LIST " for each one below a path in /a/d, and "HEAD " for each ancestor.
+  // The checks that `operation` sends: "LIST " for each one below a path in /a/d, and "KEY " for each ancestor.
   // Background checks list /a/d itself, and are not included.
   std::string checks_of(const std::function<std::string()>& operation) {
     const auto counts = std::make_shared<std::array<std::atomic<size_t>, 2>>();
     proxy.set_handler([counts](const ProxyRequest& request) {
       const size_t at = request.target.find("a%2Fd%2F");
       if (at != std::string::npos && at + 8 < request.target.size() && request.target[at + 8] != '&') ++(*counts)[0];
-      if (request.method == "HEAD" && request.target.ends_with("/a")) ++(*counts)[1];
+      if (request.target.ends_with("/a") && !request.target.contains('?')) ++(*counts)[1];
       return ProxyAction();
     });
     EXPECT_EQ(operation(), "ok");
     proxy.set_handler({});
-    return std::string((*counts)[0] > 0 ? "LIST " : "") + ((*counts)[1] > 0 ? "HEAD " : "");
+    return std::string((*counts)[0] > 0 ? "LIST " : "") + ((*counts)[1] > 0 ? "KEY " : "");
   }
   // Runs each mutation that replaces or creates a file, and expects these checks.
   void expect_checks(std::string_view expected) {
@@ -86,7 +86,7 @@ TEST_F(S3WriteHints, OpenVikingsStorageSendsNoChecksWithinTheBound) {
   warm_up();
   expect_checks("");
   age_ms = kOldMs;
-  expect_checks("LIST HEAD ");
+  expect_checks("LIST KEY ");
 }
 
 TEST_F(S3WriteHints, AnExclusiveMountSendsNoChecks) {
@@ -109,14 +109,14 @@ TEST_F(S3WriteHints, OtherMountsKeepTheListing) {
 TEST_F(S3WriteHints, AnUpgradePeriodKeepsAllChecks) {
   warm_up();
   ours->coordinator().set_unwatched("test", Deadline::in_ms(900'000), StartupPhase::none);
-  expect_checks("LIST HEAD ");
+  expect_checks("LIST KEY ");
 }
 
 TEST_F(S3WriteHints, ASharedMountKeepsAllChecks) {
   mount.use.shared = true;
   ours = open_node();
   warm_up();
-  expect_checks("LIST HEAD ");
+  expect_checks("LIST KEY ");
 }
 
 TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {
@@ -124,11 +124,11 @@ TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {
     return checks_of([&] { return kind(ours->write(with, P("/a/d/f"), "z", 0, WriteFlag::create)); });
   };
   warm_up();
-  EXPECT_EQ(overwrite({.bypass = {.cache = true}}), "LIST HEAD ");
+  EXPECT_EQ(overwrite({.bypass = {.cache = true}}), "LIST KEY ");
   ours->require_revalidation(P("/a"));  // as a new path lock does
-  EXPECT_EQ(overwrite(ctx), "LIST HEAD ");
+  EXPECT_EQ(overwrite(ctx), "LIST KEY ");
   clock.advance_ms(kOldMs);
-  EXPECT_EQ(overwrite(ctx), "LIST HEAD ");
+  EXPECT_EQ(overwrite(ctx), "LIST KEY ");
 }
 
 TEST_F(S3WriteHints, AMutationBeforeTheIntentCancelsThem) {

@@ -12,19 +12,22 @@ from harness.command import PERMISSION, ragfs, succeeds, try_ragfs
 from harness.config import s3_mount
 from harness.s3_deployed import allow, cli, module_calls, objects_below, put_objects, send, session, use_keys
 from harness.s3_faults import error_reply
-from harness.s3_proxy import endpoint
+from harness.s3_proxy import S3Proxy, endpoint
 from harness.server import Server
 from harness.shared_minio import minio as minio
 
 pytestmark = pytest.mark.integration
 
+LIKE_A_STORE = (404, {"content-type": "application/xml", "x-amz-request-id": "1"}, b"")
 PAGES = {
     "text": (404, {"content-type": "text/plain", "x-request-id": "1"}, b"404 page not found\n"),
     "api_gateway": (404, {"content-type": "application/json", "x-amzn-requestid": "1"}, b'{"message":"Not Found"}'),
     "soap": (404, {"content-type": "text/xml"}, b"<fault/>"),
     "empty": (404, {}, b""),
     "xml": (404, {}, b"<Error><Code>RouteNotFound</Code></Error>"),
+    "like_a_store": LIKE_A_STORE,
 }
+NO_CACHE = {"enabled": False}
 FILES = {"p/d/a": "old", "p/d/b": "old", "p/d/c": "old"}
 
 
@@ -62,13 +65,18 @@ def on(method: str, ending: str = "/d/a"):
     return lambda request: request.method == method and request.path.endswith(ending)
 
 
+def reads(ending: str):
+    return lambda request: on("GET", ending)(request) or on("HEAD", ending)(request)
+
+
 @pytest.mark.parametrize("page", PAGES)
 def test_the_404_of_a_proxy_proves_no_absence(store, tmp_path, page):
     options = cli(tmp_path, store.url, "p", attempts=2)
     for matches, command in (
         (on("GET"), "cat /local/d/a"),
         (on("GET"), "write --append /local/d/a +"),
-        (on("HEAD"), "--bypass-cache stat /local/d/a"),
+        (reads("/d/a"), "--bypass-cache stat /local/d/a"),
+        (reads("/d/a"), "rm -f /local/d/a"),
         (on("DELETE"), "rm -f /local/d/a"),
         (on("PUT", "/d/copy"), "cp /local/d/a /local/d/copy"),
         (lambda request: request.query.get("prefix") == "p/d/", "rm -r -f /local/d"),
@@ -98,20 +106,85 @@ def test_the_404_of_a_proxy_hides_no_lock(store, tmp_path):
     assert objects_below(store.minio, "") == FILES
 
 
-def test_a_store_whose_404_has_no_headers_still_has_missing_files(store, tmp_path):
-    store.answer(on("HEAD", "/d/none"), PAGES["empty"])
-    assert "not found" in ragfs(*cli(tmp_path, store.url, "p"), "stat", "/local/d/none", code=1).stderr
-    assert store.answered == 1
+def test_no_command_takes_a_hidden_object_for_missing(store, tmp_path):
+    options = [*cli(tmp_path, store.url, "p", attempts=1), "--bypass-cache"]
+    put_objects(store.minio, {"p/d/C++": "old"})
+    for hidden, command in (
+        ("/d/a", "rm -r -f ~/a"),
+        ("/d/a", "mv ~/a ~/new"),
+        ("/d/a", "cp ~/a ~/new"),
+        ("/d/a", "mkdir ~/a"),
+        ("/d/a", "write ~/a/below new"),
+        ("/d/a", "ls ~/a"),
+        ("/d/C%2B%2B", "write --create-new ~/C++ new"),
+    ):
+        store.answer(reads(hidden), LIKE_A_STORE)
+        assert "proxies" in ragfs(*options, *command.replace("~", "/local/d").split(), code=5).stderr, command
+    assert objects_below(store.minio, "") == {**FILES, "p/d/C++": "old"}
 
 
-def test_the_404_of_moto_needs_no_second_request(store, tmp_path):
-    headers = {"content-type": "text/html; charset=utf-8", "content-length": "0", "x-amzn-requestid": "1"}
-    sent = {}
-    for name, reply in {"minio": None, "moto": (404, headers, b""), "proxy": PAGES["empty"]}.items():
-        store.answer(on("HEAD", f"/d/{name}"), reply, times=int(reply is not None))
-        ragfs(*cli(tmp_path, store.url, "p"), "stat", f"/local/d/{name}", code=1)
-        sent[name] = [request.method for request in store.requests if request.path.endswith(f"/d/{name}")]
-    assert sent["moto"] == sent["minio"] and len(sent["proxy"]) > len(sent["moto"])
+def test_the_404_of_a_head_is_never_believed(store, tmp_path):
+    options = [*cli(tmp_path, store.url, "p"), "--bypass-cache"]
+    put_objects(store.minio, {"p/d/empty": ""})
+    store.answer(lambda request: request.method == "HEAD", LIKE_A_STORE)
+    assert succeeds(*options, "stat", "/local/d/a") and store.answered
+    assert "not found" in ragfs(*options, "stat", "/local/d/none", code=1).stderr
+    assert "proxies" in ragfs(*options, "rm", "-f", "/local/d/empty", code=5).stderr, "only a HEAD describes it"
+    put_objects(store.minio, {"p/d/empty": "full"})
+    with Server(mounts=[s3_mount(store.url, prefix="p")], cache=NO_CACHE) as server:
+        files = server.json("POST", "/api/v1/stat_many", {"paths": ["/s3/d/a", "/s3/d/none", "/s3/d"]})[1]["files"]
+        assert ["error" in file for file in files] == [False, True, False], files
+    for command in ("mv ~/a ~/moved", "cp ~/b ~/copy", "rm -f ~/c", "mv ~ /local/e"):
+        succeeds(*options, *command.replace("~", "/local/d").split())
+    assert objects_below(store.minio, "p/") == {"e/moved": "old", "e/b": "old", "e/copy": "old", "e/empty": "full"}
+
+
+def test_the_listing_of_a_stat_proves_the_absence(minio, tmp_path, monkeypatch):
+    def hide_from_head(request, forward):
+        return LIKE_A_STORE if request.method == "HEAD" else forward(request)
+
+    use_keys(monkeypatch)
+    similar = {f"p/{name}.{number}": "" for name in "xy" for number in range(9)}
+    put_objects(minio, {**FILES, **similar, "p/d.md": "", "p/d/b0": "", "p/x/f": ""})
+    with (
+        S3Proxy(minio, hide_from_head) as proxy,
+        Server(mounts=[s3_mount(proxy, prefix="p")], cache=NO_CACHE) as server,
+    ):
+        server.succeed("GET", "/api/v1/directories?path=/s3")
+        for path, status, requests in (
+            ("d", 200, 2),
+            ("d/none", 404, 2),
+            ("d/b0/x", 404, 2),
+            ("d/b", 200, 4),
+            ("x", 200, 4),
+            ("y", 404, 4),
+        ):
+            proxy.requests.clear()
+            assert server.request("GET", f"/api/v1/stat?path=/s3/{path}")[0] == status, path
+            assert sum(".ragfs-s3-" not in sent.path for sent in proxy.requests) == requests, path
+        paths = [f"/s3/{path}" for path in ("d", "d/none", "d/b", "x", "y")]
+        files = server.json("POST", "/api/v1/stat_many", {"paths": paths})[1]["files"]
+        assert [file.get("kind") or file["info"]["isDir"] for file in files] == [
+            True,
+            "not_found",
+            False,
+            True,
+            "not_found",
+        ]
+
+
+def test_a_lookup_does_not_download_an_object_whose_range_is_ignored(store):
+    put_objects(store.minio, {"p/d/large": "x" * 4_000_000})
+
+    def without_range(request):
+        return send(store.minio, dataclasses.replace(request, headers={}))
+
+    store.answer(on("GET", "/d/large"), without_range)
+    with Server(mounts=[s3_mount(store.url, prefix="p")]) as server:
+        server.succeed("DELETE", "/api/v1/files?path=/s3/d/large")
+        metrics = server.request("GET", "/metrics")[2].decode()
+    assert int(re.search(r"^ragfs_s3_received_bytes_total\S* (\d+)$", metrics, re.MULTILINE)[1]) < 100_000
+    assert store.answered == 1 and "large" not in objects_below(store.minio, "p/d/")
 
 
 @pytest.mark.parametrize("code", ["InternalError", "SlowDown"])

@@ -93,7 +93,7 @@ std::vector<std::string> conflicting_keys(const std::string& key, size_t base_by
 
 using HeadsByKey = std::map<std::string, Result<std::optional<ObjectMeta>>>;
 
-// Sends one HEAD for each distinct key among the conflicting_keys() of `keys`.
+// Sends one lookup for each distinct key among the conflicting_keys() of `keys`.
 HeadsByKey head_conflicting_keys(const Bucket& bucket, const Context& ctx, const std::vector<std::string>& keys) {
   HeadsByKey heads;
   std::vector<std::string> distinct;
@@ -103,7 +103,7 @@ HeadsByKey head_conflicting_keys(const Bucket& bucket, const Context& ctx, const
     }
   }
   bucket.send_all(
-      ctx, distinct.size(), [&](size_t i) { return Bucket::head_request(distinct[i]); },
+      ctx, distinct.size(), [&](size_t i) { return Bucket::lookup_request(distinct[i]); },
       [&](size_t i, Result<S3Response> response) { heads[distinct[i]] = bucket.parse_head(std::move(response)); });
   return heads;
 }

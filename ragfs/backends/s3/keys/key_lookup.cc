@@ -31,7 +31,7 @@ Result<void> drop_unused_prefixes(const Bucket& bucket, const Context& ctx, std:
   return {};
 }
 
-// Removes from `keys` the prefixes that one listing shows to be unused. The other keys are ancestors, and only a HEAD
+// Removes from `keys` the prefixes that one listing shows to be unused. The other keys are ancestors, and only a lookup
 // shows that one of those is a deleted file.
 void drop_unlisted_keys(const Bucket& bucket, const Context& ctx, std::set<std::string>& keys) {
   std::set<std::string> prefixes = keys;
@@ -43,7 +43,7 @@ void drop_unlisted_keys(const Bucket& bucket, const Context& ctx, std::set<std::
   }
 }
 
-// Interprets the listing of the prefix `key`, or the HEAD of the ancestor `key`.
+// Interprets the listing of the prefix `key`, or the lookup of the ancestor `key`.
 Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std::string& key,
                             Result<S3Response> response) {
   if (key.ends_with('/')) {
@@ -62,12 +62,12 @@ Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std:
 
 using ConflictErrors = std::map<std::string, Error>;  // by key
 
-// Lists each prefix among `keys`, and sends a HEAD for each other key, all concurrently.
+// Lists each prefix among `keys`, and looks up each other key, all concurrently.
 std::vector<Result<S3Response>> send_checks(const Bucket& bucket, const Context& ctx,
                                             const std::vector<std::string>& keys) {
   std::vector<Result<S3Response>> responses(keys.size());
   const auto make_request = [&](size_t i) {
-    return keys[i].ends_with('/') ? bucket.first_objects_request(keys[i], 1) : Bucket::head_request(keys[i]);
+    return keys[i].ends_with('/') ? bucket.first_objects_request(keys[i], 1) : Bucket::lookup_request(keys[i]);
   };
   bucket.send_all(ctx, keys.size(), make_request,
                   [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
@@ -169,13 +169,13 @@ std::vector<Result<std::vector<ObjectMeta>>> KeyLookup::literal_objects(const Co
     if (!object && !is_denied(object)) objects = std::unexpected(object.error());
     if (objects && object && *object) objects->emplace_back(**std::move(object)).key = keys[n].second;
   };
-  bucket_.send_all(ctx, keys.size(), [&](size_t n) { return Bucket::head_request(keys[n].second); }, on_head);
+  bucket_.send_all(ctx, keys.size(), [&](size_t n) { return Bucket::lookup_request(keys[n].second); }, on_head);
   return results;
 }
 
-Result<std::optional<ObjectMeta>> KeyLookup::head(const Context& ctx, PathView path) const {
+Result<std::optional<ObjectMeta>> KeyLookup::find(const Context& ctx, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.file_key(path));
-  Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, key);
+  Result<std::optional<ObjectMeta>> object = bucket_.look_up(ctx, key);
   if (object && *object) (*object)->key = key;
   if (!object || *object) return object;
   RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, literal_objects(ctx, path));
@@ -183,12 +183,39 @@ Result<std::optional<ObjectMeta>> KeyLookup::head(const Context& ctx, PathView p
   return others.front();
 }
 
+std::vector<KeyLookup::Found> KeyLookup::head_many(const Context& ctx, std::span<const PathView> paths) const {
+  std::vector<Found> found(paths.size());
+  std::vector<size_t> missing;
+  std::vector<PathView> missing_paths;
+  const auto make_request = [&](size_t i) -> S3Request {
+    std::string key = *codec_.file_key(paths[i]);
+    // Lock files are usually absent, and so is the escaped key of a file that has another spelling.
+    const bool may_be_absent = is_internal_name(paths[i].name()) || codec_.is_escaped(paths[i]);
+    if (may_be_absent) return Bucket::lookup_request(std::move(key));
+    return {.method = "HEAD", .key = std::move(key), .caller_proves_absence = true};
+  };
+  bucket_.send_all(ctx, paths.size(), make_request, [&](size_t i, Result<S3Response> response) {
+    found[i].needs_proof = response && response->is_unproven_absence();
+    Result<std::optional<ObjectMeta>>& object = found[i].object = bucket_.parse_head(std::move(response));
+    if (object && *object) (*object)->key = *codec_.file_key(paths[i]);
+    if (!object || *object) return;
+    missing.push_back(i);
+    missing_paths.push_back(paths[i]);
+  });
+  const std::vector<Result<std::vector<ObjectMeta>>> others = literal_objects(ctx, missing_paths);
+  for (size_t n = 0; n < missing.size(); ++n) {
+    if (!others[n]) found[missing[n]].object = std::unexpected(others[n].error());
+    if (others[n] && !others[n]->empty()) found[missing[n]].object = others[n]->front();
+  }
+  return found;
+}
+
 std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, std::span<const PathView> paths) const {
   std::vector<Result<std::string>> keys;
   for (const Result<std::vector<ObjectMeta>>& others : literal_objects(ctx, paths)) {
     Result<std::string> key = others ? codec_.file_key(paths[keys.size()]) : std::unexpected(others.error());
     if (key && !others->empty()) {
-      const Result<std::optional<ObjectMeta>> escaped = bucket_.head(ctx, *key);
+      const Result<std::optional<ObjectMeta>> escaped = bucket_.look_up(ctx, *key);
       if (!escaped) key = std::unexpected(escaped.error());
       if (escaped && !*escaped) key = others->front().key;
     }
@@ -225,7 +252,7 @@ Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& c
   RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys, conflicts_of(ctx, path, NewEntry::file, hints));
   keys.push_back(key);
   std::vector<Result<S3Response>> responses = send_checks(bucket_, ctx, keys);
-  // The reply to a HEAD has no body, so leave it to the PUT to say why the store rejects a key.
+  // Leave it to the PUT to say why the store rejects a key.
   const bool is_rejected = responses.back() && responses.back()->is_bad_request();
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses.back()));
   keys.pop_back();

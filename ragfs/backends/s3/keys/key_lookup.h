@@ -32,7 +32,13 @@ class KeyLookup {
   std::vector<Result<std::vector<ObjectMeta>>> literal_objects(const Context& ctx,
                                                                std::span<const PathView> paths) const;
   // The object of the file `path`, with its key, or nullopt.
-  Result<std::optional<ObjectMeta>> head(const Context& ctx, PathView path) const;
+  Result<std::optional<ObjectMeta>> find(const Context& ctx, PathView path) const;
+  struct Found {
+    Result<std::optional<ObjectMeta>> object;
+    bool needs_proof = false;  // only the status of a HEAD says that the object is missing
+  };
+  // Like find(), for files that are expected to exist. All paths must pass KeyCodec::has_file_key().
+  std::vector<Found> head_many(const Context& ctx, std::span<const PathView> paths) const;
   // The keys that writes of `paths` must use.
   std::vector<Result<std::string>> keys_to_write(const Context& ctx, std::span<const PathView> paths) const;
   Result<std::string> key_to_write(const Context& ctx, PathView path) const {
@@ -53,8 +59,8 @@ class KeyLookup {
   Result<void> check_new(const Context& ctx, PathView path, NewEntry entry, CreationHints hints = {}) const {
     return check_new(ctx, std::span(&path, 1), entry, std::span(&hints, 1)).front();
   }
-  // Also sends a HEAD for `key`, the result of key_to_write(), in the same round trip. Returns nullopt if the object is
-  // missing or the HEAD is denied or rejected.
+  // Also looks up `key`, the result of key_to_write(), in the same round trip. Returns nullopt if the object is missing
+  // or the lookup is denied or rejected.
   Result<std::optional<ObjectMeta>> check_new_and_head(const Context& ctx, PathView path, const std::string& key,
                                                        CreationHints hints) const;
 

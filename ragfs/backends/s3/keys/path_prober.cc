@@ -6,6 +6,22 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
+namespace {
+
+constexpr size_t kMaxSimilarNames = 8;  // keys such as "a.md" precede those in "a/"
+
+// `page` has the first keys that start with `key`, in order.
+PathProber::Listed judge_similar_names(const std::string& key, const ListingPage& page) {
+  const std::string directory = key + "/";
+  for (const ListedObject& object : page.objects) {
+    if (object.key == key || !object.key.starts_with(key)) return PathProber::Listed::undecided;
+    if (object.key.starts_with(directory)) return PathProber::Listed::directory;
+    if (object.key > directory) return PathProber::Listed::missing;
+  }
+  return page.next.empty() ? PathProber::Listed::missing : PathProber::Listed::undecided;
+}
+
+}  // namespace
 
 // Two objects are enough: at most one is the marker. Beside two children, an unsorted listing may omit it.
 void PathState::add(const std::string& directory_key, const std::vector<ListedObject>& first_objects) {
@@ -29,12 +45,12 @@ Result<PathState> PathProber::probe(const Context& ctx, PathView path) const {
   Result<S3Response> responses[2];
   bucket_.send_all(
       ctx, 2,
-      [&](size_t i) { return i == 0 ? Bucket::head_request(key) : bucket_.first_objects_request(directory, 2); },
+      [&](size_t i) { return i == 0 ? Bucket::lookup_request(key) : bucket_.first_objects_request(directory, 2); },
       [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses[0]));
   const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory, 2, std::move(responses[1]));
-  // An access policy may allow only one of the two requests. A denied HEAD is ignored if the listing found a directory,
-  // and a denied listing is ignored if the HEAD found a file.
+  // An access policy may allow only one of the two requests. A denied lookup is ignored if the listing found a
+  // directory, and a denied listing is ignored if the lookup found a file.
   const bool is_file = object && *object;
   const bool is_directory = below && !below->empty();
   if (!object && !(is_directory && is_denied(object))) return std::unexpected(object.error());
@@ -57,7 +73,7 @@ Result<PathState> PathProber::probe_move_target(const Context& ctx, PathView pat
   if (!is_denied(state) || !source.is_unlisted || path.is_root()) return state;
   // A caller without the permission to list may still move files, if the store confirms that both keys are missing.
   for (const std::string& key : {*codec_.file_key(path), *codec_.file_key(path) + "/"}) {
-    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> object, bucket_.head(ctx, key));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> object, bucket_.look_up(ctx, key));
     if (object) return state;
   }
   return PathState();
@@ -91,6 +107,21 @@ Result<void> PathProber::check_not_directory(const Context& ctx, PathView path, 
   RAGFS_RETURN_IF_ERROR(state);
   if (state->marker || state->has_children) return fail_at(ErrorCode::is_a_directory, path);
   return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
+}
+
+std::vector<Result<PathProber::Listed>> PathProber::list_by_name(const Context& ctx,
+                                                                 std::span<const PathView> paths) const {
+  std::vector<Result<Listed>> found(paths.size(), Listed::undecided);
+  if (bucket_.endpoint().features.key_namespace != Namespace::flat || !bucket_.is_known_sorted()) return found;
+  const auto make_request = [&](size_t i) {
+    return Bucket::list_request(*codec_.file_key(paths[i]), /*by_directory=*/false, kMaxSimilarNames);
+  };
+  bucket_.send_all(ctx, paths.size(), make_request, [&](size_t i, Result<S3Response> response) {
+    const Result<ListingPage> page = bucket_.parse_list(std::move(response));
+    if (page) found[i] = judge_similar_names(*codec_.file_key(paths[i]), *page);
+    if (!page && !is_denied(page)) found[i] = std::unexpected(page.error());
+  });
+  return found;
 }
 
 Result<std::vector<ListedObject>> PathProber::literal_subtree(const Context& ctx, PathView path) const {

@@ -1,6 +1,6 @@
 // PathProber: finds out whether a path is a file, a directory, both or neither.
 //
-// That takes a HEAD for the file and a listing for the directory. An access policy may deny either.
+// That takes a lookup for the file and a listing for the directory. An access policy may deny either.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -37,6 +37,11 @@ class PathProber {
   // For a missing or empty object: succeeds only if the path is an empty file. Errors: not_found, is_a_directory;
   // permission_denied if the object is missing and the path may not be listed.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
+  enum class Listed : uint8_t { missing, directory, undecided };
+  // For paths with one spelling whose HEAD has returned 404 without proof. A listing of the keys that start with the
+  // path's key shows both the file and the directory, so the proof costs no request. It leaves a path undecided if it
+  // finds the file after all, is denied, or has too many similar names, and if the store is not known to be flat.
+  std::vector<Result<Listed>> list_by_name(const Context& ctx, std::span<const PathView> paths) const;
   // The objects at and below `path`, other than those of its escaped key.
   Result<std::vector<ListedObject>> literal_subtree(const Context& ctx, PathView path) const;
 

@@ -60,8 +60,8 @@ FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ct
   }
   if (exists) return std::move(entries).build();
   if (options.ignores_kind_of_absence) return fail_at(ErrorCode::not_found, path);
-  // No key has this prefix, so the path is not a directory. One HEAD decides which error to return.
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> file, keys_.head(ctx, path));
+  // No key has this prefix, so the path is not a directory. One lookup decides which error to return.
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> file, keys_.find(ctx, path));
   return fail_at(file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);
 }
 

@@ -40,7 +40,7 @@ Result<CompletedListing> list_with_keys(const Bucket& bucket, const Context& ctx
     listing.objects.push_back({unlisted[i], (*found)->size, (*found)->mtime_ns, (*found)->etag});
     listing.was_late = true;
   };
-  bucket.send_all(ctx, unlisted.size(), [&](size_t i) { return Bucket::head_request(unlisted[i]); }, on_head);
+  bucket.send_all(ctx, unlisted.size(), [&](size_t i) { return Bucket::lookup_request(unlisted[i]); }, on_head);
   RAGFS_RETURN_IF_ERROR(status);
   if (listing.was_late) std::ranges::sort(listing.objects, {}, &ListedObject::key);
   return listing;

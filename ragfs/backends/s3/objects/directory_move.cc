@@ -51,7 +51,7 @@ DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::strin
 
 Result<bool> DirectoryMove::is_unfinished() const {
   if (marker_name_.empty()) return false;
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> in_target, bucket_.head(call_.ctx, to_ + marker_name_));
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> in_target, bucket_.look_up(call_.ctx, to_ + marker_name_));
   if (!in_target) return false;
   RAGFS_ASSIGN_OR_RETURN(const CompletedListing listing,
                          list_with_keys(bucket_, call_.ctx, from_, {from_ + marker_name_}));

@@ -42,32 +42,30 @@ Result<WriteResult> ObjectMover::copy(TrackedCall& call, const CopyItem& item) c
   return copy_object(call, item.to, *source, KeyLookup::NewEntry::file, item.hints);
 }
 
-// Checks all sources and targets, then copies in parallel. A missing or empty source may be a directory or have another
-// spelling, so it goes through copy().
+// Checks all sources and targets, then copies in parallel. A missing or empty source may be a directory, so it goes
+// through copy().
 std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::span<const CopyItem> items) const {
-  std::vector<Result<std::optional<ObjectMeta>>> sources(items.size());
-  bucket_.send_all(
-      call.ctx, items.size(), [&](size_t i) { return Bucket::head_request(*codec_.file_key(items[i].from)); },
-      [&](size_t i, Result<S3Response> response) { sources[i] = bucket_.parse_head(std::move(response)); });
+  std::vector<PathView> origins;
   std::vector<PathView> targets;
   std::vector<CreationHints> hints;
   for (const CopyItem& item : items) {
+    origins.push_back(item.from);
     targets.push_back(item.to);
     hints.push_back(item.hints);
   }
+  const std::vector<KeyLookup::Found> sources = keys_.head_many(call.ctx, origins);
   const std::vector<Result<void>> free = keys_.check_new(call.ctx, targets, KeyLookup::NewEntry::file, hints);
   const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, targets);
   std::vector<size_t> batched;
   std::vector<Bucket::Copy> batch;
   std::vector<Result<WriteResult>> results(items.size());
   for (size_t i = 0; i < items.size(); ++i) {
-    const Result<std::optional<ObjectMeta>>& source = sources[i];
+    const Result<std::optional<ObjectMeta>>& source = sources[i].object;
     if (!source) {
       results[i] = std::unexpected(source.error());
     } else if (free[i] && keys[i] && *source && (*source)->size > 0) {
       batched.push_back(i);
-      batch.push_back(
-          {*codec_.file_key(items[i].from), *keys[i], (*source)->size, (*source)->etag, (*source)->kept_headers});
+      batch.push_back({(*source)->key, *keys[i], (*source)->size, (*source)->etag, (*source)->kept_headers});
     } else {
       results[i] = copy(call, items[i]);
     }

@@ -20,6 +20,22 @@ FileInfo directory_info(PathView path) {
   return {path.is_root() ? "/" : std::string(path.name()), 0, kDefaultDirMode, 0, FileKind::directory};
 }
 
+Result<FileInfo> info_of(PathView path, const Result<std::optional<ObjectMeta>>& meta) {
+  RAGFS_RETURN_IF_ERROR(meta);
+  if (!*meta) return fail_at(ErrorCode::not_found, path);
+  return file_info(path, **meta);
+}
+
+// For a path whose HEAD has returned 404 without proof.
+Result<ObjectMeta> find_despite_head(const PathProber& prober, const Context& ctx, PathView path) {
+  RAGFS_ASSIGN_OR_RETURN(const PathProber::Listed listed, std::move(prober.list_by_name(ctx, {&path, 1}).front()));
+  if (listed == PathProber::Listed::missing) return fail_at(ErrorCode::not_found, path);
+  if (listed == PathProber::Listed::directory) return fail_at(ErrorCode::is_a_directory, path);
+  RAGFS_ASSIGN_OR_RETURN(const PathState state, prober.probe(ctx, path));
+  if (state.is_file()) return *state.object;
+  return fail_at(state.is_absent() ? ErrorCode::not_found : ErrorCode::is_a_directory, path);
+}
+
 }  // namespace
 
 Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, ReadRange range) const {
@@ -83,7 +99,9 @@ std::vector<Result<Bytes>> ObjectReader::read_many(const Context& ctx, std::span
 
 Result<ObjectMeta> ObjectReader::head(const Context& ctx, PathView path) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  Result<std::optional<ObjectMeta>> meta = keys_.head(ctx, path);
+  RAGFS_RETURN_IF_ERROR(codec_.file_key(path));
+  auto [meta, needs_proof] = std::move(keys_.head_many(ctx, {&path, 1}).front());
+  if (needs_proof) return find_despite_head(prober_, ctx, path);
   if (is_denied(meta)) {  // a policy for "dir/*" does not cover the key "dir"
     const Result<PathState> state = prober_.probe_directory(ctx, path);
     if (state && !state->is_absent()) return fail_at(ErrorCode::is_a_directory, path);
@@ -107,34 +125,50 @@ Result<FileStatus> ObjectReader::stat(const Context& ctx, PathView path) const {
 std::vector<Result<FileInfo>> ObjectReader::stat_many(const Context& ctx, std::span<const PathView> paths) const {
   std::vector<Result<FileInfo>> infos(paths.size());
   std::vector<size_t> ambiguous;  // missing, empty or denied objects, which may be directories
-  const auto on_head = [&](size_t i, Result<S3Response> response) {
-    const Result<std::optional<ObjectMeta>> meta = bucket_.parse_head(std::move(response));
-    if (!meta) {
-      infos[i] = std::unexpected(meta.error());
-      if (is_denied(meta)) ambiguous.push_back(i);
-      return;
+  std::vector<size_t> unproven;
+  std::vector<PathView> unproven_paths;
+  const std::vector<KeyLookup::Found> found = keys_.head_many(ctx, paths);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    const Result<std::optional<ObjectMeta>>& meta = found[i].object;
+    infos[i] = info_of(paths[i], meta);
+    if (meta ? *meta && (*meta)->size > 0 : !is_denied(meta)) continue;
+    if (codec_.is_escaped(paths[i])) {
+      const Result<FileStatus> status = stat(ctx, paths[i]);  // also tries the other spellings of a directory
+      infos[i] = status ? Result<FileInfo>(status->info) : std::unexpected(status.error());
+      continue;
     }
-    infos[i] = *meta ? Result<FileInfo>(file_info(paths[i], **meta)) : fail_at(ErrorCode::not_found, paths[i]);
-    if (!*meta || (*meta)->size == 0) ambiguous.push_back(i);
-  };
-  bucket_.send_all(
-      ctx, paths.size(), [&](size_t i) { return Bucket::head_request(*codec_.file_key(paths[i])); }, on_head);
+    (found[i].needs_proof ? unproven : ambiguous).push_back(i);
+    if (found[i].needs_proof) unproven_paths.push_back(paths[i]);
+  }
+  const std::vector<Result<PathProber::Listed>> listed = prober_.list_by_name(ctx, unproven_paths);
+  std::vector<size_t> undecided;
+  for (size_t n = 0; n < unproven.size(); ++n) {
+    if (!listed[n]) infos[unproven[n]] = std::unexpected(listed[n].error());
+    if (listed[n] == PathProber::Listed::directory) infos[unproven[n]] = directory_info(unproven_paths[n]);
+    if (listed[n] == PathProber::Listed::undecided) undecided.push_back(unproven[n]);
+  }
+  ambiguous.insert(ambiguous.end(), undecided.begin(), undecided.end());
 
-  std::erase_if(ambiguous, [&](size_t i) {
-    if (!codec_.is_escaped(paths[i])) return false;
-    const Result<FileStatus> status = stat(ctx, paths[i]);  // also tries the other spellings
-    infos[i] = status ? Result<FileInfo>(status->info) : std::unexpected(status.error());
-    return true;
+  // The listings and the proofs of absence share one round.
+  const auto directory = [&](size_t n) { return *codec_.directory_key(paths[ambiguous[n]]); };
+  const auto make_request = [&](size_t n) {
+    if (n < ambiguous.size()) return bucket_.first_objects_request(directory(n), 1);
+    return Bucket::lookup_request(*codec_.file_key(paths[undecided[n - ambiguous.size()]]));
+  };
+  std::vector<Result<S3Response>> listings;
+  bucket_.send_all(ctx, ambiguous.size() + undecided.size(), make_request, [&](size_t n, Result<S3Response> response) {
+    if (n < ambiguous.size()) return listings.push_back(std::move(response));
+    const size_t i = undecided[n - ambiguous.size()];
+    infos[i] = info_of(paths[i], bucket_.parse_head(std::move(response)));
   });
-  std::vector<std::string> directories;
-  for (const size_t i : ambiguous) directories.push_back(*codec_.file_key(paths[i]) + "/");
-  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, directories, 1);
   for (size_t n = 0; n < ambiguous.size(); ++n) {
     Result<FileInfo>& info = infos[ambiguous[n]];
-    if (below[n] && !below[n]->empty()) {
+    if (info && info->size > 0) continue;  // the lookup has found a file after all
+    const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory(n), 1, std::move(listings[n]));
+    if (below && !below->empty()) {
       info = directory_info(paths[ambiguous[n]]);
-    } else if (!below[n] && !(info && is_denied(below[n]))) {
-      info = std::unexpected(below[n].error());
+    } else if (!below && !(info && is_denied(below))) {
+      info = std::unexpected(below.error());
     }
   }
   return infos;

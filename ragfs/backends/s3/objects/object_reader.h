@@ -1,6 +1,7 @@
 // ObjectReader: reads the contents and metadata of the files of an s3fs mount.
 //
 // A file that is not empty costs one request. A missing or empty object may be a directory, which costs a listing.
+// The status 404 of a HEAD proves nothing. That listing proves the absence, or else a lookup in the same round.
 // Thread-safety: may be called from any thread.
 #pragma once
 

@@ -149,10 +149,10 @@ Result<ObjectRemover::Objects> ObjectRemover::subtree(const Context& ctx, PathVi
 
 Result<ObjectRemover::Objects> ObjectRemover::list_with_file(const Context& ctx, const std::string& directory_key,
                                                              const std::string& file_key) const {
-  // The HEAD runs together with the first request of the listing. A hierarchical store is listed with other requests.
+  // The lookup runs together with the first request of the listing. A hierarchical store is listed with other requests.
   const size_t count = bucket_.is_known_hierarchical() ? 1 : 2;
   const auto make_request = [&](size_t i) {
-    return i == 0 ? Bucket::head_request(file_key) : Bucket::list_request(directory_key, /*by_directory=*/false);
+    return i == 0 ? Bucket::lookup_request(file_key) : Bucket::list_request(directory_key, /*by_directory=*/false);
   };
   std::optional<Result<S3Response>> responses[2];
   bucket_.send_all(ctx, count, make_request,

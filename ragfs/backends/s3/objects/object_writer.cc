@@ -114,12 +114,12 @@ PutOptions ObjectWriter::put_options(PathView path) const {
 Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const {
   const std::string& key = put.key;
   RAGFS_ASSIGN_OR_RETURN(const TestedBy tested_by, protect_conditional_write(bucket_, ctx, key, put.size()));
-  const bool in_parts = put.size() > bucket_.config().part_bytes;  // the HEAD may save a whole upload
+  const bool in_parts = put.size() > bucket_.config().part_bytes;  // the lookup may save a whole upload
   if (!in_parts && bucket_.endpoint().features.enforces(StoreFeature::create_condition)) return {};
-  const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
+  const Result<std::optional<ObjectMeta>> existing = bucket_.look_up(ctx, key);
   if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
   if (!is_denied(existing)) return std::unexpected(existing.error());
-  // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
+  // The lookup was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
   RAGFS_ASSIGN_OR_RETURN(const bool supported, supports_put_conditions(bucket_, ctx, key));
   return supported && tested_by == TestedBy::store ? Result<void>() : std::unexpected(existing.error());
 }

@@ -55,8 +55,8 @@ class ObjectWriter {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change) const;
   PutOptions put_options(PathView path) const;
-  // Precedes a create_new write. If the store may ignore If-None-Match, excludes other writers and sends a HEAD.
-  // Errors: already_exists; permission_denied if the HEAD is denied and the store does not enforce the condition.
+  // Precedes a create_new write. If the store may ignore If-None-Match, excludes other writers and looks it up.
+  // Errors: already_exists; permission_denied if the lookup is denied and the store does not enforce the condition.
   Result<void> check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const;
   // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
   Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,

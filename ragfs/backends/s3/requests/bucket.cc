@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
-
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
@@ -41,6 +39,12 @@ std::string_view ObjectMeta::etag_in(std::string_view version) {
 
 S3Request Bucket::head_request(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
 
+S3Request Bucket::lookup_request(std::string key) {
+  S3Request request = get_request(std::move(key), /*offset=*/0, /*size=*/1);
+  request.is_lookup = true;
+  return request;
+}
+
 S3Request Bucket::get_request(std::string key, uint64_t offset, uint64_t size) {
   S3Request request{.method = "GET", .key = std::move(key)};
   if (offset == 0 && size == 0) return request;
@@ -57,11 +61,9 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
   if (const std::optional<ListedObject>& listed = response->listed) {
     return ObjectMeta{.size = listed->size, .mtime_ns = listed->mtime_ns, .etag = listed->etag, .is_readable = false};
   }
-  const std::string_view length = response->http.header("content-length");
-  uint64_t size = 0;
-  const auto [end, error] = std::from_chars(length.data(), length.data() + length.size(), size);
-  if (error != std::errc()) return fail(ErrorCode::invalid_data, "s3 HEAD: the response has no valid Content-Length");
-  return meta_from(response->http, size, config());
+  const std::optional<uint64_t> size = response->object_bytes();
+  if (!size) return fail(ErrorCode::invalid_data, "s3 HEAD: the response has no valid Content-Length");
+  return meta_from(response->http, *size, config());
 }
 
 Result<std::optional<Bucket::Content>> Bucket::parse_body(Result<S3Response> response) const {
@@ -137,6 +139,10 @@ std::vector<Result<void>> Bucket::prepare_copies(TrackedCall& call, std::vector<
 
 Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {
   return parse_head(send(ctx, head_request(std::move(key))));
+}
+
+Result<std::optional<ObjectMeta>> Bucket::look_up(const Context& ctx, std::string key) const {
+  return parse_head(send(ctx, lookup_request(std::move(key))));
 }
 
 Result<void> Bucket::keep_metadata(const Context& ctx, const std::string& key, const ObjectMeta& object,

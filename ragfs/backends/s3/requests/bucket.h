@@ -91,7 +91,11 @@ class Bucket {
   const S3Config& config() const { return endpoint_->config; }
   WholeObjects& whole_objects() const { return whole_objects_; }
 
+  // The response to a HEAD has no body, so a second request must prove its status 404. A lookup is a GET of one byte,
+  // whose error names a missing key, but it needs a second request for an empty object. Both go to parse_head(). Send a
+  // HEAD if the object is expected to exist, because that reads no content, and otherwise a lookup.
   static S3Request head_request(std::string key);
+  static S3Request lookup_request(std::string key);
   // `size == 0` reads to the end of the object.
   static S3Request get_request(std::string key, uint64_t offset, uint64_t size);
   // Lists up to `max_keys` keys that start with `prefix`. `by_directory` sets the delimiter "/", which limits the
@@ -125,6 +129,7 @@ class Bucket {
                 const std::function<void(size_t, Result<S3Response>)>& on_response) const;
 
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
+  Result<std::optional<ObjectMeta>> look_up(const Context& ctx, std::string key) const;
   // Makes a write that changes or copies the object `key` keep its headers and tags. Only tags cost a request.
   Result<void> keep_metadata(const Context& ctx, const std::string& key, const ObjectMeta& object,
                              PutOptions& options) const;
@@ -172,7 +177,7 @@ class Bucket {
     name_taken,   // by a file or a marker
     needs_probe,  // nothing was created; the caller must look at the path first
   };
-  // Creates the marker of the directory `key` (without the final slash) in one round trip, on a flat store. A HEAD of
+  // Creates the marker of the directory `key` (without the final slash) in one round trip, on a flat store. A lookup of
   // `key` runs at the same time, and the marker is deleted again if it finds a file. After an error, it may remain.
   Result<MarkerPut> put_marker_unless_file(TrackedCall& call, const std::string& key, std::string_view body) const;
   // Deleting a missing key succeeds. An empty `only_if_etag` deletes unconditionally.

@@ -318,7 +318,8 @@ void Bucket::send_small(TrackedCall& call, const std::vector<Put>& puts, std::sp
     return {};
   };
   const std::optional<UncheckedWrite::Write> earlier = unchecked_write_.exchange(std::nullopt);
-  const size_t head_id = earlier ? group->start(head_request(earlier->key)) : 0;
+  const size_t head_id =
+      earlier ? group->start({.method = "HEAD", .key = earlier->key, .caller_proves_absence = true}) : 0;
   (void)run_requests(*group, indexes.size(), make_request, on_response);  // on_response never fails
   if (!earlier) return;
   const std::optional<ObjectMeta> found = parse_head(group->wait(head_id)).value_or(std::nullopt);
@@ -382,7 +383,7 @@ Result<Bucket::MarkerPut> Bucket::put_marker_unless_file(TrackedCall& call, cons
   add_conditions({.only_new = true, .may_drop_condition = true}, put);
   put.check_outcome = write_check(*this, put.key, {}, "", {});
   RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
-  const size_t head_id = group.start(head_request(key));
+  const size_t head_id = group.start(lookup_request(key));
   const Result<S3Response> response = group.run(std::move(put));
   const Result<S3Response> head_response = group.wait(head_id);
   const Result<std::optional<ObjectMeta>> file = parse_head(head_response);

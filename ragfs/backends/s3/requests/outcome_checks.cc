@@ -139,12 +139,12 @@ Result<void> check_not_rewritten(const KeyState& state, const ListedObject& obje
   return changed_since(object.key);
 }
 
-// Sends a HEAD for each object. Returns whether any of them still exists, and can safely be deleted again.
+// Looks up each object. Returns whether any of them still exists, and can safely be deleted again.
 Result<bool> has_undeleted(const Bucket& bucket, std::span<const ListedObject> objects, RequestGroup& group,
                            const Attempts& attempts) {
   bool has_remaining = false;
   const int64_t asked_ns = Clock::system().wall_ns();
-  const auto make_request = [&](size_t i) { return Bucket::head_request(objects[i].key); };
+  const auto make_request = [&](size_t i) { return Bucket::lookup_request(objects[i].key); };
   const auto on_head = [&](size_t i, const Result<S3Response>& head) -> Result<void> {
     const KeyState state(bucket, objects[i].key, asked_ns, head);
     RAGFS_RETURN_IF_ERROR(state.object);

@@ -170,7 +170,8 @@ RangeResult download_range(const Bucket& bucket, const Context& ctx, const std::
 
 // For a store without a usable conditional GET. A changed object then costs a second request.
 RangeResult compare_by_head(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+  const S3Request head{.method = "HEAD", .key = key, .caller_proves_absence = true};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.parse_head(bucket.send(ctx, head)));
   // Only the reply to a GET tells a missing object from a missing bucket, or names the reason for a denial.
   if (!meta || !meta->is_readable || meta->file_meta().version != range.cached_version) {
     return download_range(bucket, ctx, key, range);

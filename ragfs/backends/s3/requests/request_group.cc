@@ -32,6 +32,7 @@ constexpr int64_t kSlowTimeoutFactor = 15;  // multiplies the stall timeout of i
 constexpr int kMaxStalledAttempts = 2;      // each one takes a whole stall timeout
 constexpr int64_t kOutageBudgetFactor = 3;  // multiplies the stall timeout
 constexpr int64_t kLockCheckMs = 250;
+constexpr size_t kMaxLookupBytes = 64 << 10;   // a store that ignores the range sends the whole object
 constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
 
 std::string describe_request(const S3Request& request) {
@@ -218,6 +219,7 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
   http.headers = std::move(headers);
   http.body = pending.request.body;
   http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
+  if (pending.request.is_lookup) http.max_response_bytes = kMaxLookupBytes;
   return http;
 }
 
@@ -295,14 +297,29 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 
 Result<S3Response> RequestGroup::explain_head(S3Request head, S3Response response) {
   constexpr int kMaxUnexplained = 3;  // the object may also appear or vanish between the two requests
-  RAGFS_ASSIGN_OR_RETURN(const S3Response read, run(Bucket::get_request(head.key, /*offset=*/0, /*size=*/1)));
-  if (read.status == response.status) {
-    if (!read.is_bad_request()) response.error = read.error;
-    return response;
+  const bool may_repeat = ++head.unexplained_responses < kMaxUnexplained;
+  if (response.status == 404) {
+    if (!may_repeat) return std::unexpected(error_of(response, describe_request(head), endpoint_->config));
+    S3Request lookup = Bucket::lookup_request(head.key);
+    lookup.unexplained_responses = head.unexplained_responses;
+    return run(std::move(lookup));
   }
-  if (++head.unexplained_responses < kMaxUnexplained) return run(std::move(head));
-  if (response.status == 400) return response;
-  return std::unexpected(error_of(response, describe_request(head), endpoint_->config));
+  RAGFS_ASSIGN_OR_RETURN(const S3Response read, run(Bucket::get_request(head.key, /*offset=*/0, /*size=*/1)));
+  if (read.status != response.status && may_repeat) return run(std::move(head));
+  if (read.status == response.status && !read.is_bad_request()) response.error = read.error;
+  return response;
+}
+
+Result<S3Response> RequestGroup::complete_lookup(const S3Request& lookup, S3Response response) {
+  if (response.status == 206 && response.object_bytes()) return response;
+  if (response.is_stored_directory() && !lookup.key.ends_with('/')) return S3Response{.status = 404};
+  // An empty object has no first byte (416), an archived one cannot be read, and some stores ignore or reject ranges.
+  if (response.ok() || response.status == 416 || is_archived(response) || response.is_bad_request() ||
+      response.is_not_implemented()) {
+    return run({.method = "HEAD", .key = lookup.key, .unexplained_responses = lookup.unexplained_responses});
+  }
+  if (response.status == 403) resolve_denial(lookup.key, /*is_head=*/true, response);
+  return response;
 }
 
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
@@ -327,6 +344,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   stats.latencies[std::to_underlying(kind_of(pending.request))].add(now_ns - pending.sent_ns());
   stats.received_bytes += http.body.size();
+  if (http.fault == HttpFault::unreadable && pending.request.is_lookup) http.fault = HttpFault::none;  // cut off by us
   if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
   // In a large batch, the requests delay each other.
   constexpr size_t kMaxConcurrent = 8;
@@ -526,7 +544,9 @@ Result<S3Response> RequestGroup::wait(size_t id) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_wrong, is_wrong_refusal(*endpoint_, *this, request, *result));
     if (is_wrong && adapt_request(endpoint_->features, request)) return run(std::move(request));
   }
-  if (result && request.method == "HEAD" && (result->status == 400 || result->is_unproven_absence())) {
+  if (result && request.is_lookup) return complete_lookup(request, *std::move(result));
+  const bool needs_proof = result && result->is_unproven_absence() && !request.caller_proves_absence;
+  if (result && request.method == "HEAD" && (result->status == 400 || needs_proof)) {
     return explain_head(std::move(request), *std::move(result));
   }
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");

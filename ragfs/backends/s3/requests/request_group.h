@@ -12,8 +12,8 @@
 //
 // RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
 // an optional part that the store does not implement, and resolves a denied GET or HEAD with a listing.
-// A caller gets the status 404 for a key or a listing only if the store itself has sent it, and not a proxy. The
-// exceptions are DeleteObjects, GetBucketVersioning and the DELETE of a probe; see S3Response::is_unproven_absence().
+// A caller gets the status 404 for a key or a listing only if the store's error document proves it. The exceptions are
+// DeleteObjects, GetBucketVersioning, the DELETE of a probe, and S3Request::caller_proves_absence.
 // Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
 #pragma once
 
@@ -103,6 +103,9 @@ struct S3Request {
   bool is_probe = false;            // tests the store, so it starts no other probe and keeps its condition as it is
   // Its condition can never become true again, so an earlier attempt is harmless once a later one has been answered.
   bool is_repeatable = false;
+  bool is_lookup = false;  // see Bucket::lookup_request()
+  // For a HEAD: its status 404 is returned without proof, because the caller gets that elsewhere or needs none.
+  bool caller_proves_absence = false;
   int unexplained_responses = 0;  // of a HEAD; see RequestGroup::explain_head()
 };
 
@@ -121,8 +124,11 @@ struct S3Response {
   // The status is 400, and the error code does not blame the credentials or the region.
   bool is_bad_request() const;
   bool proves_absence() const { return status == 404 && !is_unproven_absence(); }
-  // The status is 404, but nothing shows that the store has sent it to report a missing key, upload or bucket.
+  // The status is 404, but no error document names a missing key, upload or bucket. Headers prove nothing, because a
+  // proxy can send any of them.
   bool is_unproven_absence() const;
+  // The size of the whole object, if the response to a HEAD or a lookup has it.
+  std::optional<uint64_t> object_bytes() const;
   // For a copy. A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored no bytes.
   bool is_unsupported_copy() const { return is_not_implemented() || (ok() && http.body.empty()); }
   // The key is missing, but the store has older versions of it.
@@ -208,9 +214,10 @@ class RequestGroup {
   bool fall_back(PendingRequest& pending, const S3Response& response);
   // Replaces the response to a denied GET or HEAD if a listing of `key` gives the answer.
   void resolve_denial(const std::string& key, bool is_head, S3Response& response);
-  // For a HEAD with the status 400 or an unproven 404, which has no body to give its reason. Sends a GET of one byte,
-  // and repeats the HEAD if that GET has another status.
+  // For a HEAD with the status 400 or 404, which has no body to give its reason. Sends a GET of one byte.
   Result<S3Response> explain_head(S3Request head, S3Response response);
+  // Turns the response to a lookup into that of a HEAD. Sends that HEAD if the response lacks the object's metadata.
+  Result<S3Response> complete_lookup(const S3Request& lookup, S3Response response);
   void retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms);
   // The result of a request at the deadline or after an interrupt.
   Error abandonment_error(const PendingRequest& pending) const;

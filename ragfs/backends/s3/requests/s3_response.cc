@@ -1,9 +1,8 @@
 // The meaning of a single response: whether it proves success, whether a retry can help, and its error.
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <array>
 #include <cerrno>
+#include <charconv>
 
 #include "ragfs/backends/s3/requests/endpoint_advice.h"
 #include "ragfs/backends/s3/requests/request_group.h"
@@ -105,18 +104,6 @@ ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view cod
   return {ErrorCode::io};
 }
 
-// The response to a HEAD has no error document, but a store sends that document's type, or an ID of the request. The
-// headers x-request-id and x-amzn-requestid and the type text/xml do not count, because proxies and gateways send them.
-bool has_headers_of_store(const HttpResponse& http) {
-  constexpr std::array kIdHeaders = {"x-amz-request-id", "x-oss-request-id", "x-cos-request-id", "x-tos-request-id"};
-  const std::string_view type = http.header("content-type");
-  // moto has only the ID that AWS API Gateway also sends, but it announces an empty page instead of a JSON message.
-  const bool is_moto =
-      !http.header("x-amzn-requestid").empty() && type.starts_with("text/html") && http.header("content-length") == "0";
-  return type.starts_with("application/xml") || is_moto ||
-         std::ranges::any_of(kIdHeaders, [&](const char* name) { return !http.header(name).empty(); });
-}
-
 }  // namespace
 
 bool S3Response::is_bad_request() const {
@@ -125,8 +112,15 @@ bool S3Response::is_bad_request() const {
 
 bool S3Response::is_unproven_absence() const {
   if (status != 404 || http.status != 404) return false;  // they differ if another request has proved the absence
-  if (error) return !error->code.starts_with("NoSuch");
-  return !http.body.empty() || !has_headers_of_store(http);
+  return !error || !error->code.starts_with("NoSuch");
+}
+
+std::optional<uint64_t> S3Response::object_bytes() const {
+  const std::string_view range = http.header("content-range");  // "bytes FIRST-LAST/SIZE", where SIZE may be "*"
+  const std::string_view text = status == 206 ? range.substr(range.rfind('/') + 1) : http.header("content-length");
+  uint64_t bytes = 0;
+  if (std::from_chars(text.data(), text.data() + text.size(), bytes).ec != std::errc()) return std::nullopt;
+  return bytes;
 }
 
 bool S3Response::is_not_implemented() const {
