@@ -52,6 +52,9 @@ struct S3Section {
   std::string given_session_token;
   // Not in the file: ov.conf has `"prefix": null`, which OpenViking's own module turns into the prefix "None".
   bool prefix_is_null = false;
+  // Not in the file: set for an s3:// URL. Outside OpenViking's storage, new keys keep normalize_encoding_chars as they
+  // are, so that other programs find the files under their names.
+  bool writes_plain_keys = false;
   friend bool operator==(const S3Section&, const S3Section&) = default;
 };
 

@@ -5,6 +5,8 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,8 +14,13 @@
 #include "ragfs/base/secret_file.h"
 #include "ragfs/config.h"
 #include "ragfs/error.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs::s3 {
+
+// Returns for each path the number of its first names that are not inside OpenViking's storage. A path that is in no
+// storage gets its depth. May be called from any thread.
+using PlainNameCounter = std::function<Result<std::vector<size_t>>(const Context&, std::span<const PathView>)>;
 
 struct S3Config : S3Section {
   // The backend uses these values, not the section's fields that say where to find them.
@@ -24,6 +31,7 @@ struct S3Config : S3Section {
   uint64_t copy_part_bytes = 512ULL << 20;
   bool confirm_writes = true;     // fetch the modification time after a write, so that the cache can store the file
   bool waits_for_outages = true;  // see MountConfig
+  PlainNameCounter count_plain_names = {};  // set if S3Section::writes_plain_keys is
 
   // Errors: config, naming the field, its value and what is allowed.
   Result<void> validate() const;

@@ -18,6 +18,7 @@
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 #include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs::cli {
@@ -33,6 +34,13 @@ constexpr int64_t kCopyPollMs = 100;
 bool concerns_all_files(const Error& error) {
   return error.code == ErrorCode::network || error.code == ErrorCode::timeout || error.code == ErrorCode::read_only ||
          error.code == ErrorCode::internal || error.sys_errno == ENOSPC || error.sys_errno == EDQUOT;
+}
+
+// Whether the keys of new files depend on the guard file of OpenViking's storage (S3Section::writes_plain_keys).
+bool spells_keys_by_guard(Session& session) {
+  const Result<Instance*> instance = session.instance();
+  return instance && std::ranges::any_of((*instance)->config().mounts,
+                                         [](const MountConfig& mount) { return mount.s3.writes_plain_keys; });
 }
 
 class TreeCopy {
@@ -248,7 +256,12 @@ class TreeCopy {
       entry.inherited_mask = dir.inherited_mask | (dir.existing ? 0 : dir.mask);
       const mode_t wanted = options_.keeps_privacy ? mask_of_mode(entry.info.mode) | passed_on : 0;
       entry.mask = wanted & ~entry.inherited_mask;
-      result.children.push_back(std::move(entry));
+      // The guard file must precede the other files of a restored storage, or their keys would not be OpenViking's.
+      if (copies_guard_first_ && entry.info.name == kStorageGuardName && !entry.info.is_dir() && entry.mask == 0) {
+        copy_files({std::move(entry)}, result);
+      } else {
+        result.children.push_back(std::move(entry));
+      }
     }
   }
 
@@ -286,6 +299,7 @@ class TreeCopy {
   const Context& context_;
   Copier& copier_;
   const TreeCopyOptions& options_;
+  const bool copies_guard_first_ = spells_keys_by_guard(session_);
   Mutex mutex_;
   CondVar runnable_;
   CondVar reportable_;

@@ -31,6 +31,7 @@
 #include "ragfs/locks/redis/redis_lock_store.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/setup/provider_descriptor.h"
+#include "ragfs/runtime/tree/openviking_finder.h"
 
 namespace ragfs {
 namespace {
@@ -129,6 +130,13 @@ namespace {
   s3::S3Config config{section, std::move(secret_key), token.value()};
   config.confirm_writes = mount.cache;  // only the cache needs it
   config.waits_for_outages = mount.waits_for_outages;
+  if (section.writes_plain_keys) {
+    MountConfig at_root = mount;
+    at_root.path = "/";  // the backend's paths are relative to its mount
+    if (const std::shared_ptr<OpenVikingFinder> finder = OpenVikingFinder::of(at_root, Config())) {
+      config.count_plain_names = std::bind_front(&OpenVikingFinder::count_outer_names, finder);
+    }
+  }
   return config;
 }
 

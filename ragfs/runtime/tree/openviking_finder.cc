@@ -114,6 +114,17 @@ Result<std::vector<std::vector<OpenVikingStorage>>> OpenVikingFinder::find(const
   return storages;
 }
 
+Result<std::vector<size_t>> OpenVikingFinder::count_outer_names(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<PathLockRequest> requests;
+  for (const PathView path : paths) requests.push_back({path, PathLockKind::exact});
+  RAGFS_ASSIGN_OR_RETURN(const auto storages, find(ctx, requests));
+  std::vector<size_t> counts;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    counts.push_back(storages[i].empty() ? paths[i].depth() : storages[i].back().root.view().depth());
+  }
+  return counts;
+}
+
 Result<OpenVikingStorage> OpenVikingFinder::storage_at(const Path& location) const {
   OpenVikingStorage storage{location, mount_path_, Path(PathView::from_normal(kOpenVikingMountPath))};
   if (location_.view().is_within(location)) {
@@ -134,6 +145,7 @@ MountConfig OpenVikingFinder::mount_of(const OpenVikingStorage& storage) const {
     mount.local_dir = storage.location.text();
   } else {
     mount.s3.prefix = storage.location.text().substr(1);
+    mount.s3.writes_plain_keys = false;
   }
   return mount;
 }
@@ -308,6 +320,7 @@ Result<std::shared_ptr<Backend>> OpenVikingFinder::open_bucket() {
   MountConfig mount = mount_;
   mount.s3.prefix.clear();
   mount.s3.normalize_encoding_chars.clear();  // a prefix is never encoded
+  mount.s3.writes_plain_keys = false;
   RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> bucket, open_backend(mount, cache_));
   const MutexLock lock(mutex_);
   if (bucket_ == nullptr) bucket_ = bucket;

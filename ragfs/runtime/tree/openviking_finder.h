@@ -47,6 +47,9 @@ class OpenVikingFinder {
   // a bucket, the guard files of all directories above the paths are read in one round. Errors: those of the bucket.
   Result<std::vector<std::vector<OpenVikingStorage>>> find(const Context& ctx,
                                                            std::span<const PathLockRequest> requests);
+  // Returns for each path the number of its first names that are outside every storage, or that are part of the
+  // innermost storage's own location. Errors: those of find().
+  Result<std::vector<size_t>> count_outer_names(const Context& ctx, std::span<const PathView> paths);
   // Returns a mount of `storage` at OpenViking's path, without a cache or backups.
   MountConfig mount_of(const OpenVikingStorage& storage) const;
 

@@ -57,6 +57,7 @@ Result<void> use_directory(const std::string& directory, MountConfig& mount) {
 Result<void> use_bucket(std::string_view location, MountConfig& mount) {
   const size_t slash = std::min(location.find('/'), location.size());
   mount.type = "s3fs";
+  mount.s3.writes_plain_keys = true;
   mount.s3.bucket = location.substr(0, slash);
   if (mount.s3.bucket.empty() || mount.s3.bucket.find_first_of(":@?") != std::string::npos || location.contains('?')) {
     return invalid_option(

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <ranges>
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
@@ -113,6 +114,34 @@ Result<std::string> KeyCodec::file_key(PathView path) const {
                                                      path.text()));
   }
   return key;
+}
+
+Result<std::string> KeyCodec::plain_key(PathView path, size_t plain_names) const {
+  if (Result<std::string> escaped = file_key(path); !escaped) return escaped;
+  const auto is_configured = [&](unsigned char c) { return encoded_[c] && c >= 0x20; };
+  std::string key = base_;
+  for (size_t depth = 1; depth <= path.depth(); ++depth) {
+    const std::string_view text = PathView::from_normal(path.text().substr(0, path.prefix_bytes(depth))).name();
+    const std::string escaped = encode(text);
+    // Each escape adds two bytes.
+    const auto configured = static_cast<size_t>(std::ranges::count_if(text, is_configured));
+    const bool has_other_escapes = escaped.size() != text.size() + (2 * configured);
+    if (depth > 1) key += '/';
+    key += depth <= plain_names && !has_other_escapes && has_literal_spelling(text) ? text : escaped;
+  }
+  return key;
+}
+
+std::string KeyCodec::escaped_spelling(std::string_view key) const {
+  std::string escaped;
+  for (const auto part : std::views::split(key, '/')) {
+    const std::string_view component(part.begin(), part.end());
+    const std::optional<std::string> decoded = name(component);
+    escaped += decoded ? encode(*decoded) : component;
+    escaped += '/';
+  }
+  if (!escaped.empty()) escaped.pop_back();
+  return escaped;
 }
 
 Result<std::string> KeyCodec::directory_key(PathView path) const {

@@ -6,7 +6,7 @@
 // configured, nothing is escaped.
 //
 // Other programs do not escape, so a component that is not the result of escaping is the literal spelling of its name.
-// See key_lookup.h.
+// A mount of an s3:// URL also writes that spelling. See key_lookup.h.
 // Thread-safety: immutable.
 #pragma once
 
@@ -55,6 +55,11 @@ class KeyCodec {
   // Errors: invalid_path if the key exceeds kMaxKeyBytes, or if a name is reserved or could be read as "..";
   // permission_denied for an unreadable_name().
   Result<std::string> file_key(PathView path) const;
+  // Like file_key(), but spells the first `plain_names` names literally, unless they need other escapes than those of
+  // the configured characters.
+  Result<std::string> plain_key(PathView path, size_t plain_names) const;
+  // Returns `key`, a part of a key, with the escaped spelling of each name.
+  std::string escaped_spelling(std::string_view key) const;
   // Whether `path` can be a file: it has a key and is not the root.
   bool has_file_key(PathView path) const { return !path.is_root() && file_key(path); }
   std::string epoch_key() const { return base_ + std::string(kEpochRecordName); }

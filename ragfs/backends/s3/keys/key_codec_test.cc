@@ -41,6 +41,17 @@ TEST(KeyCodec, ReadsOtherComponentsLiterally) {
   EXPECT_FALSE(codec.has_literal_spelling("a!2Bb")) << "that key belongs to the name a+b";
 }
 
+TEST(KeyCodec, APlainKeyKeepsAllOtherEscapes) {
+  const KeyCodec codec("p", "?#%+@");
+  EXPECT_EQ(*codec.plain_key(PathView::from_normal("/a+b/?#%+@"), 2), "p/a+b/?#%+@");
+  EXPECT_EQ(*codec.plain_key(PathView::from_normal("/a+b/c+d"), 1), "p/a+b/c!2Bd");
+  for (const std::string_view name : {"a!2Bb", "+!41", "+\r", "+\x01", "+\xff", "%2e%2e", "a%2F..%2Fb"}) {
+    const Path path = *Path::join(PathView(), name);
+    EXPECT_EQ(*codec.plain_key(path, 1), *codec.file_key(path)) << name;
+  }
+  EXPECT_EQ(codec.escaped_spelling("a+b/c!2Bd//.ragfs-s3-directory/"), "a!2Bb/c!2Bd//.ragfs-s3-directory/");
+}
+
 TEST(KeyCodec, RejectsTooLongKeys) {
   const std::string path = "/" + std::string(255, 'a') + "/" + std::string(255, 'b') + "/" + std::string(255, 'c') +
                            "/" + std::string(255, 'd') + "/e";

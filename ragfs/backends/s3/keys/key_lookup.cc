@@ -151,17 +151,22 @@ Result<std::vector<std::string>> KeyLookup::literal_prefixes(const Context& ctx,
   return found;
 }
 
+Result<std::vector<std::string>> KeyLookup::literal_keys(const Context& ctx, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys, prefixes(ctx, path));
+  if (is_lock_file_name(path.name())) keys.resize(1);  // all lock holders must agree on one key
+  keys.erase(keys.begin());
+  for (std::string& key : keys) key.pop_back();
+  return keys;
+}
+
 std::vector<Result<std::vector<ObjectMeta>>> KeyLookup::literal_objects(const Context& ctx,
                                                                         std::span<const PathView> paths) const {
   std::vector<Result<std::vector<ObjectMeta>>> results(paths.size());
   std::vector<std::pair<size_t, std::string>> keys;  // with the index of their path
   for (size_t i = 0; i < paths.size(); ++i) {
-    const Result<std::vector<std::string>> found = prefixes(ctx, paths[i]);
+    const Result<std::vector<std::string>> found = literal_keys(ctx, paths[i]);
     if (!found) results[i] = std::unexpected(found.error());
-    if (!found || is_lock_file_name(paths[i].name())) continue;  // all lock holders must agree on one key
-    for (const std::string& prefix : std::span(*found).subspan(1)) {
-      keys.emplace_back(i, prefix.substr(0, prefix.size() - 1));
-    }
+    for (const std::string& key : found.value_or(std::vector<std::string>())) keys.emplace_back(i, key);
   }
   const auto on_head = [&](size_t n, Result<S3Response> response) {
     Result<std::vector<ObjectMeta>>& objects = results[keys[n].first];
@@ -210,17 +215,60 @@ std::vector<KeyLookup::Found> KeyLookup::head_many(const Context& ctx, std::span
   return found;
 }
 
-std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, std::span<const PathView> paths) const {
+bool KeyLookup::may_get_plain_key(PathView path) const {
+  return bucket_.config().count_plain_names && codec_.is_escaped(path) && !is_lock_file_name(path.name());
+}
+
+std::vector<Result<std::string>> KeyLookup::new_keys(const Context& ctx, std::span<const PathView> paths) const {
   std::vector<Result<std::string>> keys;
-  for (const Result<std::vector<ObjectMeta>>& others : literal_objects(ctx, paths)) {
-    Result<std::string> key = others ? codec_.file_key(paths[keys.size()]) : std::unexpected(others.error());
-    if (key && !others->empty()) {
-      const Result<std::optional<ObjectMeta>> escaped = bucket_.look_up(ctx, *key);
-      if (!escaped) key = std::unexpected(escaped.error());
-      if (escaped && !*escaped) key = others->front().key;
-    }
-    keys.push_back(std::move(key));
+  std::vector<size_t> indexes;
+  std::vector<PathView> candidates;
+  for (const PathView path : paths) {
+    keys.push_back(codec_.file_key(path));
+    if (!keys.back() || !may_get_plain_key(path)) continue;
+    indexes.push_back(keys.size() - 1);
+    candidates.push_back(path);
   }
+  if (candidates.empty()) return keys;
+  const Result<std::vector<size_t>> counts = bucket_.config().count_plain_names(ctx, candidates);
+  for (size_t n = 0; n < candidates.size(); ++n) {
+    keys[indexes[n]] = counts ? codec_.plain_key(candidates[n], (*counts)[n]) : std::unexpected(counts.error());
+  }
+  return keys;
+}
+
+Result<std::string> KeyLookup::new_directory_key(const Context& ctx, PathView path) const {
+  RAGFS_DCHECK(!path.is_root());
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, std::move(new_keys(ctx, {&path, 1}).front()));
+  return key + "/";
+}
+
+Result<bool> KeyLookup::needs_escaped_keys(const Context& ctx, PathView path) const {
+  if (!bucket_.config().count_plain_names) return false;  // such a mount has written no plain keys itself
+  RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, "x"));
+  const PathView inside = child;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<size_t> counts, bucket_.config().count_plain_names(ctx, {&inside, 1}));
+  return counts.front() < inside.depth();
+}
+
+std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, std::span<const PathView> paths) const {
+  const std::vector<Result<std::vector<ObjectMeta>>> others = literal_objects(ctx, paths);
+  std::vector<Result<std::string>> keys = new_keys(ctx, paths);
+  std::vector<size_t> literal;  // these would be hidden by an object with the escaped key
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!others[i]) keys[i] = std::unexpected(others[i].error());
+    if (keys[i] && !others[i]->empty()) keys[i] = others[i]->front().key;
+    if (keys[i] && *keys[i] != *codec_.file_key(paths[i])) literal.push_back(i);
+  }
+  const auto escaped_key = [&](size_t n) { return *codec_.file_key(paths[literal[n]]); };
+  const auto on_lookup = [&](size_t n, Result<S3Response> response) {
+    const Result<std::optional<ObjectMeta>> escaped = bucket_.parse_head(std::move(response));
+    // Credentials that may only write cannot rule that object out, and no other key can hide the escaped one.
+    const bool may_exist = escaped ? escaped->has_value() : is_denied(escaped) && others[literal[n]]->empty();
+    if (!escaped) keys[literal[n]] = std::unexpected(escaped.error());
+    if (may_exist) keys[literal[n]] = escaped_key(n);
+  };
+  bucket_.send_all(ctx, literal.size(), [&](size_t n) { return Bucket::lookup_request(escaped_key(n)); }, on_lookup);
   return keys;
 }
 
@@ -239,7 +287,10 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
     RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> below, prefixes(ctx, path));
     keys = std::move(below);
   }
-  if (entry == NewEntry::directory && features.is_versioned) keys.push_back(own.substr(0, own.size() - 1));
+  if (entry == NewEntry::directory && features.is_versioned) {
+    RAGFS_ASSIGN_OR_RETURN(const std::string directory, new_directory_key(ctx, path));
+    keys.push_back(directory.substr(0, directory.size() - 1));
+  }
   for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent; dir = dir.parent()) {
     RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> above, prefixes(ctx, dir));
     for (const std::string& prefix : above) keys.push_back(prefix.substr(0, prefix.size() - 1));

@@ -2,7 +2,9 @@
 //
 // A name such as "C++.md" has an escaped and a literal spelling (key_codec.h), so a path can have several keys. A
 // directory is the union of all its spellings. A file is the first existing key in the order of has_precedence(). It
-// is rewritten under that key, and a new file gets the escaped one. Most paths have one key and need no extra request.
+// is rewritten under that key. A new file or directory gets the escaped key, or with S3Config::count_plain_names the
+// plain one (KeyCodec::plain_key()). That setting changes no lookup, so all mounts of a prefix see the same files.
+// Most paths have one key and need no extra request.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -25,6 +27,8 @@ class KeyLookup {
   Result<std::vector<std::string>> prefixes(const Context& ctx, PathView path) const;
   // Those of the other prefixes() that have keys.
   Result<std::vector<std::string>> literal_prefixes(const Context& ctx, PathView path) const;
+  // The keys that the file `path` may have other than KeyCodec::file_key(), in the order of precedence.
+  Result<std::vector<std::string>> literal_keys(const Context& ctx, PathView path) const;
   // The objects of the file `path` other than KeyCodec::file_key(), in the order of precedence.
   Result<std::vector<ObjectMeta>> literal_objects(const Context& ctx, PathView path) const {
     return literal_objects(ctx, std::span(&path, 1)).front();
@@ -39,6 +43,12 @@ class KeyLookup {
   };
   // Like find(), for files that are expected to exist. All paths must pass KeyCodec::has_file_key().
   std::vector<Found> head_many(const Context& ctx, std::span<const PathView> paths) const;
+  // Whether a new entry at `path` may get another key than KeyCodec::file_key(). Sends no request.
+  bool may_get_plain_key(PathView path) const;
+  // The key for a directory that is missing or empty. It ends with '/'.
+  Result<std::string> new_directory_key(const Context& ctx, PathView path) const;
+  // Whether keys that are moved into the directory `path` must be escaped, because OpenViking will read them.
+  Result<bool> needs_escaped_keys(const Context& ctx, PathView path) const;
   // The keys that writes of `paths` must use.
   std::vector<Result<std::string>> keys_to_write(const Context& ctx, std::span<const PathView> paths) const;
   Result<std::string> key_to_write(const Context& ctx, PathView path) const {
@@ -65,6 +75,8 @@ class KeyLookup {
                                                        CreationHints hints) const;
 
  private:
+  // The keys that `paths` get if they do not exist under any spelling.
+  std::vector<Result<std::string>> new_keys(const Context& ctx, std::span<const PathView> paths) const;
   // The checks that one path needs: prefixes that must have no keys, and keys that must not be files.
   Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry,
                                                 CreationHints hints) const;

@@ -39,12 +39,13 @@ std::vector<std::string> object_keys(const std::unordered_map<std::string, std::
 }  // namespace
 
 DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
-                             std::vector<std::string> other_sources)
+                             std::vector<std::string> other_sources, Respell respell)
     : bucket_(bucket),
       call_(call),
       from_(std::move(from)),
       to_(std::move(to)),
-      other_sources_(std::move(other_sources)) {
+      other_sources_(std::move(other_sources)),
+      respell_(std::move(respell)) {
   marker_name_ = fmt::format("{}move-{}", kReservedPrefix, sha256_hex(from_ + '\0' + to_).substr(0, 16));
   if (std::max(from_.size(), to_.size()) + marker_name_.size() > kMaxKeyBytes) marker_name_.clear();
 }
@@ -86,8 +87,10 @@ Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordere
   for (const ListedObject& object : objects) {
     const bool is_new = moved_.emplace(object.key, object.etag).second;
     if (is_bookkeeping(object)) continue;
-    std::string key = to_ + object.key.substr(prefix.size());
-    if (!other_sources_.empty() && !targets.insert(key).second) {
+    const std::string rest = object.key.substr(prefix.size());
+    RAGFS_ASSIGN_OR_RETURN(const std::string new_rest, respell_ ? respell_(rest) : rest);
+    std::string key = to_ + new_rest;
+    if (!targets.insert(key).second) {
       if (is_directory_marker(object)) continue;
       return fail(ErrorCode::already_exists,
                   fmt::format("{} and another key have the same path; move that file separately first", object.key));

@@ -15,6 +15,7 @@
 // Thread-safety: used by one thread, which holds the locks of both paths.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <unordered_map>
 #include <unordered_set>
@@ -26,11 +27,15 @@ namespace ragfs::s3 {
 
 class DirectoryMove {
  public:
+  // Returns the part of a copy's key that follows `to`, given the part of its source's key that follows `from`.
+  using Respell = std::function<Result<std::string>(std::string_view)>;
+
   // `from` and `to` are the keys of directories, so they end with '/'. `call` supplies the Context of the requests and
   // collects their ResultFlags, such as an unknown outcome. `bucket` and `call` must outlive this object.
   // `other_sources` are further spellings of `from` (key_lookup.h). They are moved with it, and have no move marker.
+  // Without `respell`, the names below the directory keep their spelling.
   DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
-                std::vector<std::string> other_sources = {});
+                std::vector<std::string> other_sources = {}, Respell respell = {});
 
   // Whether an earlier move between the same directories was interrupted.
   Result<bool> is_unfinished() const;
@@ -79,6 +84,7 @@ class DirectoryMove {
   const std::string from_;
   const std::string to_;
   const std::vector<std::string> other_sources_;
+  const Respell respell_;
   std::string marker_name_;  // empty if a marker's key would be too long; such a move cannot be resumed
   Etags moved_;              // the objects of the source
   Etags created_;            // the objects that may now exist in the target because of this call

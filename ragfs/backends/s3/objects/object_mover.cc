@@ -99,9 +99,9 @@ Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, Pat
                                            const PathState& source) const {
   if (source.is_absent()) {
     // An interrupted move may have done everything except its last step.
-    RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<std::string> unfinished, unfinished_target(call.ctx, from, to));
     if (!unfinished) return fail_at(ErrorCode::not_found, from);
-    return move_directory(call, from, to, source, {}, /*resume=*/true);
+    return move_directory(call, from, to, source, {}, unfinished);
   }
   if (from == to) return {};
   if (to.is_within(from)) {
@@ -111,12 +111,11 @@ Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, Pat
 
   RAGFS_ASSIGN_OR_RETURN(const PathState target, prober_.probe(call.ctx, to));
   if (target.is_file()) return fail_at(ErrorCode::not_a_directory, to);
-  if (target.has_contents) {
-    // The children may be the copies that an interrupted move has made.
-    RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
-    if (!unfinished) return fail_at(ErrorCode::directory_not_empty, to);
-  }
-  return move_directory(call, from, to, source, target, /*resume=*/target.has_contents);
+  if (!target.has_contents) return move_directory(call, from, to, source, target, /*unfinished=*/std::nullopt);
+  // The children may be the copies that an interrupted move has made.
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<std::string> unfinished, unfinished_target(call.ctx, from, to));
+  if (!unfinished) return fail_at(ErrorCode::directory_not_empty, to);
+  return move_directory(call, from, to, source, target, unfinished);
 }
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
@@ -132,21 +131,41 @@ Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView t
 }
 
 Result<bool> ObjectMover::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<std::string> target, unfinished_target(ctx, from, to));
+  return target.has_value();
+}
+
+Result<std::optional<std::string>> ObjectMover::unfinished_target(const Context& ctx, PathView from,
+                                                                  PathView to) const {
   const Result<std::string> from_key = codec_.directory_key(from);
-  const Result<std::string> to_key = codec_.directory_key(to);
-  if (!from_key || !to_key || to.is_within(from) || from.is_within(to)) return false;
+  if (!from_key || !codec_.directory_key(to) || to.is_within(from) || from.is_within(to)) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> spellings, keys_.prefixes(ctx, to));
   TrackedCall call{ctx};
-  const Result<bool> unfinished = DirectoryMove(bucket_, call, *from_key, *to_key).is_unfinished();
-  // A caller that lacks the permission for this check cannot have started the move.
-  return is_denied(unfinished) ? Result<bool>(false) : unfinished;
+  for (const std::string& to_key : spellings) {
+    const Result<bool> unfinished = DirectoryMove(bucket_, call, *from_key, to_key).is_unfinished();
+    if (is_denied(unfinished)) continue;  // a caller that lacks this permission cannot have started the move
+    RAGFS_RETURN_IF_ERROR(unfinished);
+    if (*unfinished) return to_key;
+  }
+  return std::nullopt;
 }
 
 Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
-                                         const PathState& target, bool resume) const {
+                                         const PathState& target, const std::optional<std::string>& unfinished) const {
   RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory));
-  DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
-  if (resume) call.effect = Effect::partial;
-  RAGFS_RETURN_IF_ERROR(resume ? move.copy_remaining() : move.copy(target.is_dir()));
+  RAGFS_ASSIGN_OR_RETURN(const std::string to_key, unfinished ? *unfinished : keys_.new_directory_key(call.ctx, to));
+  // The store is asked only once a name has two spellings, so that other moves send no further request.
+  std::optional<bool> escapes;
+  const auto respell = [&](std::string_view rest) -> Result<std::string> {
+    std::string escaped = codec_.escaped_spelling(rest);
+    if (escaped != rest && !escapes) {
+      RAGFS_ASSIGN_OR_RETURN(escapes, keys_.needs_escaped_keys(call.ctx, to));
+    }
+    return escapes.value_or(false) ? std::move(escaped) : std::string(rest);
+  };
+  DirectoryMove move(bucket_, call, *codec_.directory_key(from), to_key, source.literal_prefixes, respell);
+  if (unfinished) call.effect = Effect::partial;
+  RAGFS_RETURN_IF_ERROR(unfinished ? move.copy_remaining() : move.copy(target.is_dir()));
   // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
   if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});

@@ -30,9 +30,12 @@ class ObjectMover {
   Result<void> rename_directory(TrackedCall& call, PathView from, PathView to, const PathState& source) const;
   // The caller has checked that the target is not a directory.
   Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
-  // `resume`: finish an interrupted move. Otherwise the caller has checked that the target is missing or empty.
+  // Finishes an interrupted move if `unfinished` is set, which is the result of unfinished_target(). Otherwise the
+  // caller has checked that the target is missing or empty.
   Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
-                              const PathState& target, bool resume) const;
+                              const PathState& target, const std::optional<std::string>& unfinished) const;
+  // The spelling of the directory `to` that an interrupted move from `from` has used, if there is such a move.
+  Result<std::optional<std::string>> unfinished_target(const Context& ctx, PathView from, PathView to) const;
 
   const Bucket& bucket_;
   const KeyCodec& codec_;

@@ -62,34 +62,63 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
 
 Result<std::optional<Bucket::Content>> ObjectReader::read_object(const Context& ctx, PathView path,
                                                                  const ReadRange& range) const {
-  RAGFS_ASSIGN_OR_RETURN(std::string key, codec_.file_key(path));
-  RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> content, get_range(bucket_, ctx, key, range));
-  if (!content) {
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, keys_.literal_objects(ctx, path));
-    if (others.empty()) return std::nullopt;
-    key = others.front().key;
-    RAGFS_ASSIGN_OR_RETURN(content, get_range(bucket_, ctx, key, range));
+  const auto read_key = [&](const std::string& key) {
+    Result<std::optional<Bucket::Content>> content = get_range(bucket_, ctx, key, range);
+    if (content && *content) (*content)->meta.key = key;
+    return content;
+  };
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.file_key(path));
+  if (auto content = read_key(key); !content || *content) return content;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> other_keys, keys_.literal_keys(ctx, path));
+  // A single other key is read without a lookup. After a denial, the lookup tells whether it exists.
+  if (other_keys.size() == 1) {
+    if (auto content = read_key(other_keys.front()); !is_denied(content)) return content;
   }
-  if (content) content->meta.key = std::move(key);
-  return content;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, keys_.literal_objects(ctx, path));
+  if (others.empty()) return std::nullopt;
+  return read_key(others.front().key);
 }
 
 std::vector<Result<Bytes>> ObjectReader::read_many(const Context& ctx, std::span<const PathView> paths) const {
   std::vector<Result<Bytes>> results(paths.size());
-  std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
-  const auto get_object = [&](size_t i) { return Bucket::get_request(*codec_.file_key(paths[i]), 0, 0); };
-  bucket_.send_all(ctx, paths.size(), get_object, [&](size_t i, Result<S3Response> response) {
-    Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
-    if (!content) {
-      results[i] = std::unexpected(std::move(content.error()));
-    } else if (!*content && is_internal_name(paths[i].name())) {
-      results[i] = fail_at(ErrorCode::not_found, paths[i]);
-    } else if (!*content || (*content)->data.empty()) {
-      ambiguous.push_back(i);
+  std::vector<size_t> ambiguous;                                  // missing or empty objects, which may be directories
+  using Downloads = std::vector<std::pair<size_t, std::string>>;  // the index of a path, and a key
+  // Returns the indexes of the missing objects.
+  const auto download = [&](const Downloads& keys) {
+    std::vector<size_t> missing;
+    const auto get_object = [&](size_t n) { return Bucket::get_request(keys[n].second, 0, 0); };
+    bucket_.send_all(ctx, keys.size(), get_object, [&](size_t n, Result<S3Response> response) {
+      const size_t i = keys[n].first;
+      Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
+      if (!content) {
+        results[i] = std::unexpected(std::move(content.error()));
+      } else if (!*content && is_internal_name(paths[i].name())) {
+        results[i] = fail_at(ErrorCode::not_found, paths[i]);
+      } else if (!*content || (*content)->data.empty()) {
+        (*content ? ambiguous : missing).push_back(i);
+      } else {
+        results[i] = std::move((*content)->data);
+      }
+    });
+    return missing;
+  };
+  Downloads escaped;
+  for (size_t i = 0; i < paths.size(); ++i) escaped.emplace_back(i, *codec_.file_key(paths[i]));
+  const std::vector<size_t> missing = download(escaped);
+
+  std::vector<PathView> missing_paths;
+  for (const size_t i : missing) missing_paths.push_back(paths[i]);
+  const std::vector<Result<std::vector<ObjectMeta>>> others = keys_.literal_objects(ctx, missing_paths);
+  Downloads literal;
+  for (size_t n = 0; n < missing.size(); ++n) {
+    if (others[n] && !others[n]->empty()) {
+      literal.emplace_back(missing[n], others[n]->front().key);
     } else {
-      results[i] = std::move((*content)->data);
+      ambiguous.push_back(missing[n]);
     }
-  });
+  }
+  for (const size_t i : download(literal)) ambiguous.push_back(i);
+
   for (const size_t i : ambiguous) {
     Result<Bucket::Content> content = read(ctx, paths[i], {});
     results[i] = content ? Result<Bytes>(std::move(content->data)) : std::unexpected(content.error());

@@ -43,15 +43,12 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
   }
   Objects keys;
   if (state.is_dir()) {
-    RAGFS_ASSIGN_OR_RETURN(keys, hidden_children(call.ctx, path, state));
-    RAGFS_ASSIGN_OR_RETURN(const Objects markers, literal_markers(call.ctx, path, state));
-    keys.insert(keys.end(), markers.begin(), markers.end());
+    RAGFS_ASSIGN_OR_RETURN(keys, empty_directory(call.ctx, path, state));
   }
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
   // S3 allows a file "a" and a directory "a/" to coexist. If the file is not empty, only the file is removed. An
   // empty one counts as another marker of the directory (PathState::is_dir()), so both keys are removed.
   if (state.object) keys.push_back({state.object->key});
-  if (state.marker && state.is_dir()) keys.push_back({*codec_.directory_key(path)});
   return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);
 }
 
@@ -92,39 +89,27 @@ std::vector<FlaggedResult<void>> ObjectRemover::remove_many(TrackedCall& call, s
   return results;
 }
 
-Result<ObjectRemover::Objects> ObjectRemover::hidden_children(const Context& ctx, PathView path,
+Result<ObjectRemover::Objects> ObjectRemover::empty_directory(const Context& ctx, PathView path,
                                                               const PathState& state) const {
-  if (!state.has_children) return Objects();
-  if (!state.has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
-
-  // The probe has seen only the first objects, so a visible child may follow them.
-  const std::string directory = *codec_.directory_key(path);
-  RAGFS_ASSIGN_OR_RETURN(const Objects below, bucket_.objects_below(ctx, directory));
-  Objects hidden;
-  for (const ListedObject& object : below) {
-    const std::string_view key = object.key;
-    if (key == directory) {
-      if (!state.marker) hidden.push_back(object);  // the probe of an unsorted listing has missed it
+  if (state.has_children && !state.has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
+  std::vector<std::string> directories = state.literal_prefixes;
+  directories.push_back(*codec_.directory_key(path));
+  Objects objects;
+  for (const std::string& directory : directories) {
+    if (!state.has_children) {
+      objects.push_back({directory});
       continue;
     }
-    const bool is_hidden = key.starts_with(directory) && is_own_object(key.substr(directory.size()));
-    if (!is_hidden) return fail_at(ErrorCode::directory_not_empty, path);
-    hidden.push_back(object);
+    // The probe has seen only the first objects, so a visible child may follow them.
+    RAGFS_ASSIGN_OR_RETURN(const Objects below, bucket_.objects_below(ctx, directory));
+    for (const ListedObject& object : below) {
+      const std::string_view key = object.key;
+      const bool is_hidden = key.starts_with(directory) && is_own_object(key.substr(directory.size()));
+      if (!is_hidden && key != directory) return fail_at(ErrorCode::directory_not_empty, path);
+      objects.push_back(object);
+    }
   }
-  return hidden;
-}
-
-Result<ObjectRemover::Objects> ObjectRemover::literal_markers(const Context& ctx, PathView path,
-                                                              const PathState& state) const {
-  if (state.literal_prefixes.empty()) return Objects();
-  RAGFS_ASSIGN_OR_RETURN(const Objects others, prober_.literal_subtree(ctx, path));
-  Objects markers;
-  for (const ListedObject& object : others) {
-    const auto is_below = [&](const std::string& dir) { return object.key != dir && object.key.starts_with(dir); };
-    if (std::ranges::any_of(state.literal_prefixes, is_below)) return fail_at(ErrorCode::directory_not_empty, path);
-    if (object.key.ends_with('/')) markers.push_back(object);
-  }
-  return markers;
+  return objects;
 }
 
 Result<void> ObjectRemover::remove_all(TrackedCall& call, PathView path) const {

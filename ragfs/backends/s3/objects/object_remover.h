@@ -29,11 +29,9 @@ class ObjectRemover {
   // The ETag of the lock file `path` if it contains `token`; "" if the DELETE needs a GET before it.
   std::string etag_of_token(PathView path, std::string_view token, Content content) const;
 
-  // The next two return objects that are deleted with an empty directory. Errors: directory_not_empty.
-  // Internal objects (kReservedPrefix), such as those left by an interrupted move. Listings do not show them.
-  Result<Objects> hidden_children(const Context& ctx, PathView path, const PathState& state) const;
-  // The markers of the directory's other spellings (key_lookup.h).
-  Result<Objects> literal_markers(const Context& ctx, PathView path, const PathState& state) const;
+  // The objects of an empty directory in all its spellings: its markers, and internal objects (kReservedPrefix) such
+  // as those left by an interrupted move, which listings do not show. Errors: directory_not_empty.
+  Result<Objects> empty_directory(const Context& ctx, PathView path, const PathState& state) const;
 
   // The objects at and below `path`, in all spellings. Errors: not_found, except for the root.
   Result<Objects> subtree(const Context& ctx, PathView path) const;

@@ -144,6 +144,10 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
                                               const WriteOptions& options) const {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
+  // If-None-Match covers one key, but a configured mount or an earlier release would create the file under another.
+  if (only_new && keys_.may_get_plain_key(path) && call.ctx.locks.intent != nullptr) {
+    RAGFS_RETURN_IF_ERROR(call.ctx.locks.intent->make_exclusive(call.ctx.deadline));
+  }
   RAGFS_ASSIGN_OR_RETURN(put.key, keys_.key_to_write(call.ctx, path));
   put.options = put_options(path);
   put.options.may_estimate_time = options.may_estimate_time;
@@ -312,7 +316,7 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
 Result<Bucket::MarkerPut> ObjectWriter::try_mkdir_without_probe(TrackedCall& call, PathView path,
                                                                 CreationHints hints) const {
   using enum Bucket::MarkerPut;
-  if (!hints.is_absent || path.is_root()) return needs_probe;
+  if (!hints.is_absent || path.is_root() || keys_.may_get_plain_key(path)) return needs_probe;
   if (!hints.has_parent && !path.parent().is_root()) return needs_probe;  // an ancestor may be a file
   const StoreFeatures& features = bucket_.endpoint().features;
   if (features.key_namespace != Namespace::flat || !writes_markers(bucket_.config())) return needs_probe;
@@ -330,9 +334,10 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   if (quick == Bucket::MarkerPut::name_taken) return fail_at(ErrorCode::already_exists, path);
 
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
-  // removed, so it needs a lock instead of a condition.
+  // removed, so it needs a lock instead of a condition. So does a marker that other processes spell differently.
   const bool is_hierarchical = bucket_.is_known_hierarchical();
-  const bool lacks_condition = is_hierarchical || bucket_.endpoint().features.lacks(StoreFeature::create_condition);
+  const bool lacks_condition = is_hierarchical || keys_.may_get_plain_key(path) ||
+                               bucket_.endpoint().features.lacks(StoreFeature::create_condition);
   const bool needs_lock = lacks_condition && writes_markers(bucket_.config()) && call.ctx.locks.intent != nullptr;
   if (needs_lock) RAGFS_RETURN_IF_ERROR(call.ctx.locks.intent->make_exclusive(call.ctx.deadline));
 
@@ -343,9 +348,9 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   // The kind of the store was learned just now, so the lock is missing.
   if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
 
+  RAGFS_ASSIGN_OR_RETURN(const std::string directory, keys_.new_directory_key(call.ctx, path));
   const PutOptions options{.only_new = !is_hierarchical, .may_drop_condition = true, .confirm = false};
-  RAGFS_ASSIGN_OR_RETURN(const PutOutcome marker,
-                         put_marker_or_placeholder(bucket_, call, *codec_.directory_key(path), options));
+  RAGFS_ASSIGN_OR_RETURN(const PutOutcome marker, put_marker_or_placeholder(bucket_, call, directory, options));
   if (!marker.is_stored()) return fail_at(ErrorCode::already_exists, path);
   return {};
 }
