@@ -69,7 +69,7 @@ def count(name: str, proxy: DelayingProxy, direct: Any, tree: Path) -> dict[str,
         result = call(fs, top)
         sent = proxy.requests[start:]
         counts[row] = {"requests": len(sent), "rounds": len(into_rounds([one for one in sent if one.kind != "epoch"]))}
-        if len(direct.find(f"{prefix}/d")) != left:
+        if sum(not key.endswith("/") for key in direct.find(f"{prefix}/d")) != left:  # without markers
             raise SystemExit(f"{name} has left the wrong files in the row {row}")
         return result
 

@@ -18,8 +18,7 @@ bool lacks_parent(const R& result) {
   return !result.has_value() && result.error().code == ErrorCode::not_found && result.error().effect == Effect::none;
 }
 
-// Call this after lacks_parent(). It bypasses the cache, which may still show a parent that another program has
-// removed.
+// Call this after lacks_parent(). It bypasses the cache, which may show a parent that another program has removed.
 FlaggedResult<void> create_missing_parents(FileSystem& fs, const Context& ctx, PathView path);
 
 // Runs `operation`, which creates `path`. If a parent is missing, creates it and runs `operation` again.

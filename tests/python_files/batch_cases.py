@@ -113,14 +113,16 @@ def test_a_path_below_missing_directories_costs_two_requests_and_finally_none(st
     assert fs.exists("/e/f/g/h/file") and not fs.exists("/connect/below/a/file")
 
 
-def test_a_reader_of_columns_does_not_wait_for_each_one(store):
+@pytest.mark.parametrize("first", [[], [9, 0, 10]], ids=["in_order", "as_threads_do"])
+def test_a_reader_of_columns_does_not_wait_for_each_one(store, first):
     data = os.urandom(15 * MIB)
     store.put("/table", data)
     fs = store.open()
 
     def read_columns():
         with fs.open("/table") as file:
-            for offset in range(MIB, len(data), 700_000):
+            for number in first + [number for number in range(21) if number not in first]:
+                offset = MIB + number * 700_000
                 file.seek(offset)
                 assert file.read(70_000) == data[offset : offset + 70_000]
 

@@ -56,16 +56,21 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
 
   const Stream stream = track(file.key_hash(), rest, range.may_skip);
   const uint64_t stream_begin = stream.extent.begin;
-  if (stream.has_gaps) loader_.discard_skipped(file, {stream_begin, rest.begin});
+  // The reader may still return to the parts that it has skipped last.
+  const uint64_t passed_end = rest.begin - std::min(rest.begin, config.max_ahead_bytes() / 2);
+  if (stream.has_gaps) loader_.discard_skipped(file, {stream_begin, passed_end});
   const uint64_t streamed_bytes = rest.begin - stream_begin;
   // Do not read ahead while a mutation of the file is running, because the next read would discard the data.
   // `file.accepts_data_of(file)` detects that case: it is false if even the data that is read now would be invalid.
-  const bool reads_ahead = streamed_bytes > config.block_bytes / 4 && file.accepts_data_of(file) &&
+  const bool reads_ahead = (stream.has_gaps || streamed_bytes > config.block_bytes / 4) && file.accepts_data_of(file) &&
                            mount_.policy().cache_policy(target.path, CacheOp::read, ctx).may_prefetch;
   const auto segment_end = [&](uint64_t offset) { return Extent{0, offset}.aligned(config.segment_bytes()).end; };
   const uint64_t ahead_bytes = stream.has_gaps ? stream.window_bytes : 2 * streamed_bytes;
   const uint64_t load_end = reads_ahead ? segment_end(rest.end + ahead_bytes) : rest.end;
   const bool is_parallel = reads_ahead || rest.end > segment_end(rest.begin + 1);
+  if (reads_ahead && stream.gap_begin < rest.begin) {
+    loader_.load_ahead(file, {std::max(stream.gap_begin, passed_end), segment_end(rest.end)}, stream_begin);
+  }
 
   RangeBuilder builder(rest.size(), range.may_split);
   const auto append = [&](const Bytes& piece) {
@@ -108,15 +113,16 @@ BlockReader::Stream BlockReader::track(uint64_t key_hash, Extent read, bool may_
            read.begin <= stream.extent.end + slack;
   };
   const MutexLock lock(mutex_);
-  // Only the file's latest stream may continue after a gap. Random reads would often fall into the window of some
-  // other.
+  // Only the file's latest stream may continue after a gap. Random reads would often be near one of the others.
   auto found = std::ranges::find(streams_, key_hash, &Stream::key_hash);
-  const bool skips = may_skip && found != streams_.end() && read.begin > found->extent.end &&
-                     read.begin <= found->extent.end + found->window_bytes;
-  if (!skips) found = std::find_if(streams_.begin(), streams_.end() - 1, is_continued);
-  if (!skips && !is_continued(*found)) *found = {key_hash, read};
-  found->extent.end = std::max(found->extent.end, read.end);
-  found->has_gaps |= skips;
+  const bool is_near = may_skip && found != streams_.end() && read.begin + found->window_bytes > found->position &&
+                       read.begin < found->position + found->window_bytes;
+  if (!is_near) found = std::find_if(streams_.begin(), streams_.end() - 1, is_continued);
+  if (!is_near && !is_continued(*found)) *found = {key_hash, read};
+  found->extent = {std::min(found->extent.begin, read.begin), std::max(found->extent.end, read.end)};
+  found->has_gaps |= is_near && read.begin != found->position;
+  found->gap_begin = is_near ? found->position : read.begin;
+  found->position = read.end;
   if (may_skip) {
     found->window_bytes =
         std::min(found->window_bytes + kWindowPerReadByte * read.size(), mount_.blocks().max_ahead_bytes());

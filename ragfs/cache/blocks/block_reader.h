@@ -3,11 +3,12 @@
 // ReadPath decides which version is read. A *stream* is a series of reads of one file, each of which starts near the
 // end of the previous one. For a stream, the BlockLoader loads ahead twice as many bytes as the stream has read so far,
 // up to BlockConfig::max_ahead_bytes().
-// With ReadRange::may_skip, a stream may also have gaps, as when a program reads a few columns of a table. Its window
-// is kWindowPerReadByte times the bytes that it has read, with the same limit. A read that starts within the window
-// after the previous one continues the stream, and loads the next window ahead, because a request costs more than the
-// gap. Bounds: kMaxStreams streams are tracked. A new stream replaces the least recently used one. Thread-safety: all
-// methods may be called from any thread.
+// With ReadRange::may_skip, a stream may also have gaps, as when a program reads a few columns of a table, roughly in
+// order. Its window is kWindowPerReadByte times the bytes that it has read, with the same limit. A read whose distance
+// from the previous one is within the window continues the stream. It loads the gap and the next window, because a
+// request costs more than their transfer.
+// Bounds: kMaxStreams streams are tracked. A new stream replaces the least recently used one.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -48,6 +49,8 @@ class BlockReader {
     Extent extent;
     uint64_t window_bytes = 0;  // only reads with ReadRange::may_skip increase it
     bool has_gaps = false;
+    uint64_t position = 0;   // the end of the last read
+    uint64_t gap_begin = 0;  // less than the start of the last read if that has skipped forward
   };
 
   // Adds `read` to the stream (a series of sequential reads of one file) that it continues, or starts a new stream.

@@ -9,8 +9,7 @@
 //   a stat. A local directory is fetched only when the same path misses again. The first read of a local path therefore
 //   never uses a listing, and finds a file that another program has just created.
 // - If the directory is missing, its parent is fetched, and so on. In S3, a call may stop after two missing
-// directories,
-//   and the next one continues above them.
+//   directories, and the next call continues above them.
 // - After a fetch, the directory is not fetched again until the misses in it have cost as much as that fetch.
 // - The first fetch stops at 1,000 entries. If a directory in a remote backend has more, each later fetch has ten times
 //   the previous limit. These longer fetches run in the background, one at a time, and no call waits for them.
