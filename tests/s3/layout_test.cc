@@ -169,7 +169,7 @@ TEST_F(S3Layout, ParallelRequestsReuseConnections) {
   const auto contents = fs->read_many(ctx, views);
   for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(contents[i]->str(), paths[i]);
   for (const std::string& path : paths) EXPECT_EQ(get(path), path);
-  EXPECT_GE(proxy.requests(), 400U);
+  EXPECT_GE(proxy.requests(), 300U);  // a PUT and two GETs for each file
   EXPECT_EQ(proxy.peak_concurrency(), 4U);
   EXPECT_LE(proxy.connections(), 4U);
 }
