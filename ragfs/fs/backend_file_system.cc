@@ -340,8 +340,9 @@ std::vector<Result<WriteResult>> BackendFileSystem::write_many(const Context& ct
 
 std::vector<FlaggedResult<void>> BackendFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
   if (!traits().costs.batched_removals) return FileSystem::remove_many(ctx, paths);
-  if (const auto distinct = check_distinct(paths); !distinct)
+  if (const auto distinct = check_distinct(paths); !distinct) {
     return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
+  }
   return run_batch(Operation::remove, paths.size(), [&] { return backend_->remove_many(ctx, paths); });
 }
 

@@ -37,8 +37,9 @@ void run_in_parallel(const Context& ctx, Concurrency concurrency, size_t count,
 
 std::vector<FlaggedResult<void>> remove_each(FileSystem& fs, const Context& ctx, std::span<const PathView> paths,
                                              Concurrency concurrency) {
-  if (const Result<void> distinct = check_distinct(paths); !distinct)
+  if (const Result<void> distinct = check_distinct(paths); !distinct) {
     return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
+  }
   std::vector<FlaggedResult<void>> results(paths.size());
   run_in_parallel(ctx, concurrency, paths.size(), [&](size_t i) { results[i] = fs.remove(ctx, paths[i]); });
   return results;

@@ -185,8 +185,9 @@ std::vector<FlaggedResult<void>> PathLockFileSystem::remove_many(const Context& 
   const Result<Mount> mount = table_->mount_of(paths.front());
   const StorageCosts& costs = (mount ? mount->file_system->traits() : traits()).costs;
   // Lock files cost requests for each path anyway, and only remove() deletes those in an otherwise empty directory.
-  if (!costs.batched_removals || has_lock_file(ctx, requests))
+  if (!costs.batched_removals || has_lock_file(ctx, requests)) {
     return remove_each(*this, ctx, paths, {costs.bulk_calls});
+  }
   if (const auto distinct = check_distinct(paths); !distinct)
     return {paths.size(), FlaggedResult<void>(std::unexpected(distinct.error()))};
   Result<Guard> guard = lock(ctx, std::move(requests), Purpose::removal);

@@ -53,8 +53,9 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
 }
 
 std::vector<FlaggedResult<void>> ObjectRemover::remove_many(TrackedCall& call, std::span<const PathView> paths) const {
-  if (const Result<void> locked = protect_removal(call.ctx); !locked)
+  if (const Result<void> locked = protect_removal(call.ctx); !locked) {
     return {paths.size(), FlaggedResult<void>(std::unexpected(locked.error()))};
+  }
   std::vector<FlaggedResult<void>> results(paths.size(), fail(ErrorCode::not_supported, "not a listed file"));
   std::map<std::string, size_t> indexes;  // by key
   std::set<std::string> keys;
