@@ -20,7 +20,6 @@ from typing import IO, TYPE_CHECKING, Any, BinaryIO, Literal, TextIO, overload
 from fsspec import AbstractFileSystem
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
-from fsspec.config import apply_config
 from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.utils import stringify_path
@@ -52,18 +51,7 @@ def os_error(number: int, path: str) -> OSError:
     return OSError(number, os.strerror(number), path)
 
 
-class _ByAbsolutePaths(type(AbstractFileSystem)):  # type: ignore[misc]
-    """fsspec's metaclass finds cached objects by their options, and keeps the options for pickling."""
-
-    def __call__(cls, *arguments: Any, **options: Any) -> Any:
-        if arguments and "root" not in options:
-            options["root"], arguments = arguments[0], arguments[1:]
-        if options.get("skip_instance_cache"):
-            _trees.stop_sharing()
-        return super().__call__(*arguments, **_trees.with_absolute_paths(apply_config(cls, options)))
-
-
-class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: ignore[misc]
+class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # type: ignore[misc]
     """A RAGFS tree. The options are those of the command `ragfs`.
 
     root: a directory, s3://BUCKET/PREFIX, sqlite:FILE, postgres://... or mysql://...
@@ -477,7 +465,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             with contextlib.suppress(FileNotFoundError) if on_error == "ignore" else contextlib.nullcontext():
                 _copies.copy_one(self, source, target, ignored)
 
-        _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one, self._check_copy)
+        def check(copies: _batches.Pairs) -> None:
+            list(_bulk.concurrently(lambda pair: self._check_copy(*pair), copies))
+
+        _transfer(self, path1, self, path2, recursive, maxdepth, DEFAULT_CALLBACK, copy_one, check)
 
     def mv(self, path1: Names, path2: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> None:
         """Renames a file or a directory. Only between two mounts is it copied."""
@@ -499,10 +490,12 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
     def put_file(
         self, lpath: Name, rpath: Name, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: object
     ) -> None:
-        self._put(os.fspath(lpath), self._strip_protocol(rpath), callback, mode, None)
+        source = os.fspath(lpath)
+        ignored = _privacy.directories_above([source])
+        _privacy.protect_new_database(self._tree, [source], ignored)
+        self._put(source, self._strip_protocol(rpath), callback, mode, ignored)
 
-    def _put(self, lpath: str, rpath: str, callback: Callback, mode: str, ignored: Set[str] | None) -> None:
-        ignored = _privacy.directories_above([lpath]) if ignored is None else ignored
+    def _put(self, lpath: str, rpath: str, callback: Callback, mode: str, ignored: Set[str]) -> None:
         mask = _privacy.mask_for_put(lpath, _privacy.place_of(self._tree, rpath), ignored)
         if os.path.isdir(lpath):
             _copies.make_directory(self, rpath, mask)
@@ -518,9 +511,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             elif status.st_size > MAX_READ_BYTES:
                 self._tree.write_from(rpath, source.fileno(), _must_be_new(mode), mode_mask=mask)
             else:
-                self._tree.write(
-                    rpath, source.read(), _must_be_new(mode), mode_mask=mask
-                )  # spares the lookup of open()
+                # This spares the lookup of open().
+                self._tree.write(rpath, source.read(), _must_be_new(mode), mode_mask=mask)
             callback.relative_update(status.st_size)
 
     def get(
@@ -559,8 +551,11 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_ByAbsolutePaths):  # type: 
             public = [pair for pair in stage if not masks[pair]]
             return [pair for pair in stage if masks[pair]] + _batches.put_small(self._tree, public, copies, callback)
 
+        def protect(copies: _batches.Pairs) -> None:
+            _privacy.protect_new_database(self._tree, (source for source, _ in copies), ignored)
+
         batch = put_small if self._may_batch(mode) else None
-        _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one, batch=batch)
+        _transfer(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth, callback, put_one, protect, batch)
 
 
 def _must_be_new(mode: str) -> bool:
@@ -578,7 +573,7 @@ def _transfer(
     maxdepth: int | None,
     callback: Callback,
     copy_one: Callable[..., None],
-    check_one: Callable[[str, str], None] | None = None,
+    prepare: Callable[[_batches.Pairs], None] | None = None,
     batch: Callable[[_batches.Pairs, _batches.Pairs], _batches.Pairs] | None = None,
 ) -> None:
     """`batch(stage, copies)` makes some of the copies of a stage together, and returns the others."""
@@ -588,8 +583,8 @@ def _transfer(
             copy_one(*pair, callback=child)
 
     copies = _bulk.pairs(source_fs, source, target_fs, target, recursive, maxdepth)
-    if check_one is not None:
-        list(_bulk.concurrently(lambda pair: check_one(*pair), copies))
+    if prepare is not None:
+        prepare(copies)
     callback.set_size(len(copies))
     may_overlap = _bulk.are_independent(copies, source_fs is target_fs)
     for stage in _bulk.parents_first(copies) if may_overlap else [copies]:

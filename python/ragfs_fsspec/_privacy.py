@@ -15,6 +15,7 @@ from typing import NamedTuple
 from ragfs_python._native import _Tree
 
 from ragfs_fsspec._names import ancestors
+from ragfs_fsspec._trees import new_databases
 
 OWNER_ONLY = stat.S_IRWXG | stat.S_IRWXO
 
@@ -72,6 +73,19 @@ def mask_for_get(source: Place) -> int:
 def mask_for_put(host_path: str, target: Place, ignored: Set[str]) -> int:
     """`ignored` is a result of directories_above()."""
     return _inherited_mask(host_path, ignored) if target.host_path else 0
+
+
+def protect_new_database(tree: _Tree, sources: Iterable[str], ignored: Set[str]) -> None:
+    """If opening the tree has created an SQLite file, closes it to the users who cannot read one of the `sources`."""
+    if (database := new_databases.get(tree)) is None:
+        return
+    mask = 0
+    for source in sources:
+        mask |= _inherited_mask(source, ignored)
+    for file in (database, f"{database}-wal", f"{database}-shm"):
+        with contextlib.suppress(FileNotFoundError):  # SQLite gives later files the mode of the database
+            if (mode := os.stat(file).st_mode) & mask:
+                os.chmod(file, mode & ~mask)
 
 
 def mask_for_copy(tree: _Tree, path: str, target_path: str, ignored: Set[str] | None = None) -> int:

@@ -14,6 +14,8 @@ import weakref
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from fsspec import AbstractFileSystem
+from fsspec.config import apply_config
 from ragfs_python._native import _Tree
 
 from ragfs_fsspec import _names
@@ -47,6 +49,8 @@ class TreeOptions(NamedTuple):
 
 _shared: weakref.WeakValueDictionary[TreeOptions, _Tree] = weakref.WeakValueDictionary()
 _opened: weakref.WeakSet[_Tree] = weakref.WeakSet()
+# The SQLite file of each tree whose opening has created that file.
+new_databases: weakref.WeakKeyDictionary[_Tree, str] = weakref.WeakKeyDictionary()
 
 
 def with_absolute_paths(options: dict[str, Any]) -> dict[str, Any]:
@@ -67,6 +71,17 @@ def with_absolute_paths(options: dict[str, Any]) -> dict[str, Any]:
             path = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
         options[name] = scheme + path
     return options
+
+
+class ByAbsolutePaths(type(AbstractFileSystem)):  # type: ignore[misc]
+    """fsspec's metaclass finds cached objects by their options, and keeps the options for pickling."""
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if arguments and "root" not in options:
+            options["root"], arguments = arguments[0], arguments[1:]
+        if options.get("skip_instance_cache"):
+            stop_sharing()
+        return super().__call__(*arguments, **with_absolute_paths(apply_config(cls, options)))
 
 
 def check_types(content_revalidate_ms: object, flags: Mapping[str, object], texts: Mapping[str, object]) -> None:
@@ -100,6 +115,8 @@ def without_secrets(options: dict[str, Any]) -> dict[str, Any]:
 def shared_tree(options: TreeOptions) -> _Tree:
     if (tree := _shared.get(options)) is not None:
         return tree
+    database = re.sub("^sqlite:(//)?", "", options.root)
+    is_new_database = database != options.root and not os.path.exists(database)
     try:
         tree = _Tree(*options)
     except ValueError as error:
@@ -109,6 +126,8 @@ def shared_tree(options: TreeOptions) -> _Tree:
         )
         raise ValueError(re.sub(options_of_command, lambda name: name[1].replace("-", "_"), str(error))) from None
     _opened.add(tree)
+    if is_new_database:
+        new_databases[tree] = os.path.realpath(database)
     for warning in tree.warnings():
         warnings.warn(warning, RuntimeWarning, stacklevel=2)
     _report_revalidation(tree)

@@ -76,6 +76,13 @@ def test_a_download_from_a_database_is_private(tmp_path):
     assert [stat.S_IMODE((tmp_path / name).stat().st_mode) for name in ("d", "d/a")] == [0o700, 0o600]
 
 
+@pytest.mark.parametrize(("name", "mode"), [(".", 0o600), ("group", 0o640), ("open", 0o644)])
+def test_a_new_database_is_as_private_as_the_files_that_are_put_into_it(tmp_path, name, mode):
+    make_originals(tmp_path / "d")
+    fsspec.filesystem("ragfs", root=f"sqlite:{tmp_path}/notes.db").put(tmp_path / "d" / name, "/e", recursive=True)
+    assert {stat.S_IMODE((tmp_path / f"notes.db{end}").stat().st_mode) for end in ("", "-wal")} == {mode}
+
+
 def test_a_download_onto_the_trees_own_file_is_refused(fs, root, tmp_path):
     data = bytes(1 << 20)
     fs.pipe("/d/a", data)
