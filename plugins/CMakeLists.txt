@@ -17,7 +17,7 @@ install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # The Mooncake host that uses the client from the Python wheel.
 foreach(script mooncake_host.py mooncake_adapter.py mooncake_disk.py mooncake_network.py mooncake_purge.py
-               mooncake_restart.py)
+               mooncake_restart.py mooncake_versions.py)
   configure_file(mooncake/${script} ${PROJECT_BINARY_DIR}/${script} COPYONLY)
   install(FILES mooncake/${script} DESTINATION ${RAGFS_PLUGIN_DIR})
   install(FILES mooncake/${script} DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL)
@@ -36,21 +36,19 @@ endif()
 find_path(YUANRONG_HOME include/datasystem/kv_client.h HINTS ENV YUANRONG_HOME PATHS ${yuanrong_places} NO_CACHE
           NO_DEFAULT_PATH)
 if(RAGFS_WITH_YUANRONG AND NOT RAGFS_WITH_YUANRONG MATCHES "^(AUTO|auto)$" AND NOT YUANRONG_HOME)
-  message(FATAL_ERROR "RAGFS_WITH_YUANRONG=ON: no SDK found. pip install openyuanrong-datasystem==0.8.1, and set "
+  message(FATAL_ERROR "RAGFS_WITH_YUANRONG=ON: no SDK found. pip install openyuanrong-datasystem==0.10.1, and set "
                       "YUANRONG_HOME to its folder site-packages/yr/datasystem")
 elseif(RAGFS_WHEEL AND RAGFS_WITH_YUANRONG AND NOT YUANRONG_HOME)
   message(WARNING "No openYuanrong SDK was found, so this wheel lacks that provider (docs/guides/engines.md)")
 endif()
 if(YUANRONG_HOME AND RAGFS_WITH_YUANRONG AND NOT RAGFS_SANITIZE STREQUAL "thread") # the SDK crashes under TSan
-  file(STRINGS ${YUANRONG_HOME}/VERSION yuanrong_version LIMIT_COUNT 1)
-  ragfs_engine_plugin(yuanrong yuanrong/yuanrong_engine.cc yuanrong/failover_client.cc)
-  target_compile_definitions(ragfs_engine_yuanrong PRIVATE RAGFS_YUANRONG_VERSION="${yuanrong_version}")
+  include(yuanrong/Plugin.cmake)
+  ragfs_yuanrong_plugin(yuanrong ${YUANRONG_HOME})
   add_library(yuanrong_sdk INTERFACE)
   target_include_directories(yuanrong_sdk SYSTEM INTERFACE ${YUANRONG_HOME}/include)
   # RPATH, not RUNPATH: RPATH also applies when the SDK's libraries load each other.
   target_link_options(yuanrong_sdk INTERFACE -Wl,--disable-new-dtags)
   target_link_libraries(yuanrong_sdk INTERFACE ${YUANRONG_HOME}/lib/libdatasystem.so)
-  target_link_libraries(ragfs_engine_yuanrong PRIVATE yuanrong_sdk)
   # The installation gets a copy of the SDK, because the SDK may be deleted with the build tree.
   # Both use one RPATH: CMake would pad a separate build RPATH with an empty entry, which means the working directory.
   file(CREATE_LINK ${YUANRONG_HOME} ${PROJECT_BINARY_DIR}/yuanrong SYMBOLIC)
@@ -59,7 +57,8 @@ if(YUANRONG_HOME AND RAGFS_WITH_YUANRONG AND NOT RAGFS_SANITIZE STREQUAL "thread
   install(DIRECTORY ${YUANRONG_HOME}/lib DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
   install(FILES ${YUANRONG_HOME}/VERSION DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
   # The wheel has no copy of the SDK. RAGFS finds one at run time (ragfs/runtime/setup/engine_configs.cc).
-  install(TARGETS ragfs-engine-host ragfs_engine_yuanrong DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL OPTIONAL)
+  install(TARGETS ragfs-engine-host DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL OPTIONAL)
+  ragfs_other_yuanrong_plugins(${YUANRONG_HOME})
 endif()
 
 # The native Mooncake plugin needs a libmooncake_store that the user has built. The wheel lacks its C API.

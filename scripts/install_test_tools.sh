@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [PART...]     (default: the first five)
+#   scripts/install_test_tools.sh [PART...]     (default: the first six)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
 #   fsspec      build/fsspec: fsspec, its peers and its users, from tests/python_files/requirements.txt
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 #   etcd        build/etcd: etcd from Debian, unless it is on the PATH
+#   old_engines build/old-engines: the oldest supported releases of the cache engines
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
 #   moto        build/moto: only the S3 server of build/venv, for `./run --demo openviking`
 #   openviking  build/openviking-newest: the newest OpenViking of the package index, for that demo
@@ -69,6 +70,7 @@ install_from_pypi() {
 }
 
 install_venv() { install_from_pypi build/venv '^[^#]'; }
+install_old_engines() { install_from_pypi build/old-engines '^[^#]' tests/plugins/old_engines.txt; }
 install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
 
 # The tests put build/fsspec/oldest on PYTHONPATH to run with the oldest fsspec that the wheel allows.
@@ -217,11 +219,11 @@ install_sysroot() {
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
-(($#)) || set -- servers venv fsspec prometheus etcd
+(($#)) || set -- servers venv fsspec prometheus etcd old_engines
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
-    ceph | fsspec | garage | moto | openviking | volumes) "install_$part" ;;
+    ceph | fsspec | garage | moto | old_engines | openviking | volumes) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

@@ -14,7 +14,6 @@ import collections
 import contextlib
 import ctypes
 import heapq
-import importlib.metadata
 import itertools
 import os
 import random
@@ -30,12 +29,12 @@ from typing import NamedTuple
 import mooncake_disk
 import mooncake_purge
 import mooncake_restart
+import mooncake_versions
 from mooncake_network import (
     LEASE_EXPIRED,
     NO_SPACE,
     NO_TRANSFER,
     PEER_TO_PEER,
-    RPC_FAILED,
     NodeProbe,
     Unreachable,
     captured_errors,
@@ -44,6 +43,7 @@ from mooncake_network import (
     master_error,
     metadata_problem,
 )
+from mooncake_versions import RPC_FAILED, RPC_INCOMPATIBLE
 
 # The values of ragfs_engine_v1_status.
 OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = (
@@ -52,7 +52,6 @@ OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FUL
 PREFERRED = 1  # RAGFS_ENGINE_PREFERRED, a bit in Items.flags: evict this value last
 RESULT_FIELDS = 4  # the length of a Result
 
-PINNED_VERSION = "0.3.13"
 MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expire
 RETRY_S = 0.02  # time for the store to evict
 BUSY_S = 0.005  # between attempts to erase an object that is BUSY
@@ -71,13 +70,13 @@ BUSY = {-703, -706, HAS_TASK, -714}  # transient: the object is being copied, is
 STATUS = {
     **dict.fromkeys([NOT_FOUND, -703, -707, -710, -712, -702], MISS),
     **dict.fromkeys(SSD_UNREADABLE, MISS),
-    **dict.fromkeys([NO_SPACE, -10, -1203, -1700], FULL),
+    **dict.fromkeys([NO_SPACE, -10, -1203, -1204, -1700], FULL),
     **dict.fromkeys([BAD_PARAMETERS, -400], INVALID),
     **dict.fromkeys([-901, -1600], TIMEOUT),
-    **dict.fromkeys([-706, -708, -714, -900, -800, -101, -103, -1601, *range(-1011, -999)], UNAVAILABLE),
+    **dict.fromkeys([-706, -708, -714, -900, -903, -800, -101, -103, -1601, *range(-1011, -999)], UNAVAILABLE),
     -705: EXISTS,
     -801: INVALID_DATA,
-    -1012: NOT_SUPPORTED,
+    **dict.fromkeys([-902, -1012], NOT_SUPPORTED),
 }
 
 
@@ -217,8 +216,12 @@ class Store:
             mooncake_disk.configure(self.ssd_dir, ssd_bytes, buffer_bytes)
             self.handover = mooncake_restart.Handover(self.ssd_dir)
             self.reclaimer = mooncake_disk.SpaceReclaimer(self.ssd_dir, self.force_remove)
-        self.store_module = self.load()
-        if problem := metadata_problem(self.metadata, self.store_module.__file__):
+        try:
+            self.store_module = mooncake_versions.load_client()
+        except ImportError as error:
+            raise InvalidOptions(str(error)) from error
+        extension = sys.modules[self.store_module.MooncakeDistributedStore.__module__]
+        if problem := metadata_problem(self.metadata, extension.__file__):
             raise InvalidOptions(problem)
         self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
         self.abort_guard = mooncake_disk.AbortGuard() if self.ssd_dir else None
@@ -229,6 +232,7 @@ class Store:
         self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
         if self.ssd_dir:
+            self.client_descriptors = mooncake_disk.ClientDescriptors(self.real_ssd_dir)
             self.keep_sentinel()
         self.scratch = ctypes.create_string_buffer(64)  # for announce_segment()
         storage = "disk" if self.ssd_dir else "memory"
@@ -268,8 +272,14 @@ class Store:
         if code == NO_OFFLOAD:
             self.handover.remove_marker()
             raise Unreachable(f"ssd_dir needs offloading; start the master at {self.master} with --enable_offload=true")
+        if code in (RPC_FAILED, RPC_INCOMPATIBLE) and disk:
+            with self.temporary_client(arguments[0]):  # it can join a master of another version, and so reports that
+                pass
         if code != 0:
             raise Unreachable(f"cannot join the store at {self.master} (error {code}): {'; '.join(errors[:2])}")
+        if mismatch := mooncake_versions.version_mismatch(client, self.master):
+            client.close()  # otherwise the master would offer our segment to the other clients
+            raise Unreachable(mismatch)
 
     @contextlib.contextmanager
     def temporary_client(self, host: str) -> Iterator:
@@ -292,38 +302,6 @@ class Store:
         if self.has_segment and self.metadata != PEER_TO_PEER:
             self.client.register_buffer(ctypes.addressof(self.scratch), len(self.scratch))
             self.client.unregister_buffer(ctypes.addressof(self.scratch))
-
-    @staticmethod
-    def load():
-        # The client's default timeouts are too long for a cache.
-        for name, value in {
-            "MC_RPC_TIMEOUT_MS": "500",
-            "MC_RPC_CONNECT_TIMEOUT_MS": "500",
-            "MC_STORE_CLIENT_SETUP_RETRIES": "1",
-            "MC_TCP_PROGRESS_TIMEOUT_SEC": "1",
-            "MC_TCP_STATUS_TIMEOUT_SEC": "1",
-        }.items():
-            os.environ.setdefault(name, value)
-        if "MC_LOG_LEVEL" not in os.environ:
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # it logs errors that callers receive anyway
-        try:
-            import mooncake.store as module
-        except ImportError as error:
-            raise InvalidOptions(
-                f"{sys.executable} has no Mooncake client ({error}); pip install "
-                "mooncake-transfer-engine-non-cuda==0.3.13.post1 there, or name an interpreter that "
-                "has it in mooncake.python"
-            ) from error
-        return module
-
-    @staticmethod
-    def version() -> str:
-        for name in ("mooncake-transfer-engine-non-cuda", "mooncake-transfer-engine"):
-            try:
-                return importlib.metadata.version(name)
-            except importlib.metadata.PackageNotFoundError:
-                pass
-        return "unknown"
 
     def mount_segment(self, size: int, protocol: str) -> list[str]:
         mounted = self.client.allocate_and_mount_segment(size, protocol)
@@ -389,24 +367,36 @@ class Store:
 
     def handle_failed_get(self, code: int, key: str, address: int, capacity: int) -> Result:
         if code == LEASE_EXPIRED:
-            code = self.client.get_into(key, address, capacity)
+            code = self.get_code(key, address, capacity)
         if code == BAD_PARAMETERS:  # usually means that the buffer is too small
             size = self.client.get_size(key)
             if size > capacity:
                 return TOO_SMALL, size, code, 0
-            code = size if size < 0 else self.client.get_into(key, address, capacity)
+            code = size if size < 0 else self.get_code(key, address, capacity)
         return (OK, code, 0, 0) if code > 0 else (STATUS.get(code, INTERNAL), 0, code, 0)
+
+    def get_code(self, key: str, address: int, capacity: int) -> int:
+        try:
+            return self.client.get_into(key, address, capacity)
+        except RuntimeError:
+            # The client 0.3.15 reads its own disk without an RPC, and then passes on the exception of an I/O error.
+            if not self.ssd_dir:
+                raise
+            return READ_FAILED
 
     def get_codes(self, keys: list[str], addresses: Sequence[int], capacities: Sequence[int]) -> list[int]:
         if len(keys) == 1:
-            return [self.client.get_into(keys[0], addresses[0], capacities[0])]
+            return [self.get_code(keys[0], addresses[0], capacities[0])]
         last = dict(zip(keys, range(len(keys))))
         if len(last) < len(keys):
             return self.get_repeated(keys, addresses, capacities, last)
         codes = []
         for at in range(0, len(keys), MAX_KEYS):
             part = slice(at, at + MAX_KEYS)
-            codes += self.client.batch_get_into(keys[part], addresses[part], capacities[part])
+            try:
+                codes += self.client.batch_get_into(keys[part], addresses[part], capacities[part])
+            except RuntimeError:  # one unreadable file must not fail the other keys
+                codes += map(self.get_code, keys[part], addresses[part], capacities[part])
         return codes
 
     def get_repeated(
@@ -549,10 +539,10 @@ class Store:
         self.abort_guard.on_unmount()
         self.reclaimer.stopped.set()
         self.handover.release()
-        for descriptor in os.listdir("/proc/self/fd"):
-            with contextlib.suppress(OSError):
-                if (path := os.readlink(f"/proc/self/fd/{descriptor}")).startswith(self.real_ssd_dir + "/"):
-                    return UNAVAILABLE, f"{path} is still open"
+        self.client_descriptors.release()
+        for path in mooncake_disk.open_files().values():
+            if path.startswith(self.real_ssd_dir + "/"):
+                return UNAVAILABLE, f"{path} is still open"
         return OK, ""
 
     def probe_space(self) -> tuple[int, str]:
@@ -583,6 +573,8 @@ class Store:
         try:
             if not self.was_healthy:  # the client takes seconds to fail, and does not say which server is down
                 check_servers(self.master, self.metadata)
+                if mismatch := mooncake_versions.version_mismatch(self.client, self.master):  # after its upgrade
+                    raise Unreachable(mismatch)
             self.was_healthy = False
             self.nodes.check()
         except Unreachable as error:
@@ -591,7 +583,4 @@ class Store:
         return OK, ""
 
     def warnings(self) -> list[str]:
-        out = []
-        if not self.version().startswith(PINNED_VERSION):
-            out.append(f"Mooncake's client is {self.version()}; only {PINNED_VERSION} has been tested")
-        return out
+        return mooncake_versions.version_warnings(mooncake_versions.client_version())

@@ -136,6 +136,33 @@ class AbortGuard:
         threading.Event().wait()
 
 
+def open_files() -> dict[int, str]:
+    """Returns the path of each descriptor of this process."""
+    paths = {}
+    for descriptor in os.listdir("/proc/self/fd"):
+        with contextlib.suppress(OSError):
+            paths[int(descriptor)] = os.readlink(f"/proc/self/fd/{descriptor}")
+    return paths
+
+
+class ClientDescriptors:
+    """The client 0.3.15 keeps the directory and the lock of a journal open, even after the unmount.
+
+    They would prevent a umount of the file system, and closing the client would end its memory segment too.
+    """
+
+    def __init__(self, directory: str):
+        """Call it right after the client's setup(), because the directory may be renamed later. It is a real path."""
+        kept = (directory, f"{directory}/cold_write_journal/.lock")
+        self.descriptors = [descriptor for descriptor, path in open_files().items() if path in kept]
+
+    def release(self) -> None:
+        """Redirects them to /dev/null, so that the client cannot close another file that has got their number."""
+        with open(os.devnull, "rb") as null:
+            while self.descriptors:
+                os.dup2(null.fileno(), self.descriptors.pop(), inheritable=False)
+
+
 def object_files(directory: str) -> Iterator[Path]:
     return Path(directory, OBJECT_FOLDER).glob("*/*/*")
 

@@ -42,6 +42,7 @@ from mooncake_adapter import (  # noqa: E402
     Store,
     Unreachable,
 )
+from mooncake_versions import client_version  # noqa: E402
 
 WIRE_VERSION = 1
 MAGIC = 0x31454752
@@ -280,7 +281,7 @@ def main() -> int:
         return 1
     # wire_version, native_ttl, atomic_put, whole_values, outlives_process, max_batch_keys, max_value_bytes.
     # See ragfs_engine_v1_abilities in include/ragfs/ragfs_engine_v1.h.
-    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, 1, 256, 64 << 20), f"mooncake\nMooncake client {store.version()}")
+    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, 1, 256, 64 << 20), f"mooncake\nMooncake client {client_version()}")
     server = Server(connection, arena, len(memory), store)
     signal.signal(signal.SIGTERM, lambda *_: server.ended.set())
     is_idle = server.run()

@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from mooncake_disk import INTERNAL_PREFIX
+from mooncake_versions import RPC_FAILED, RPC_INCOMPATIBLE, client_version, working_pairs
 
 PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
 OUTAGE_S = 10  # a failed node is avoided for this long, unless another check has ended by then
 NO_SPACE, LEASE_EXPIRED, NO_TRANSFER = -200, -707, -800
-RPC_FAILED = -900
-MASTER_FAILED = (RPC_FAILED, -901)
+RPC_TIMEOUT = -901
+MASTER_FAILED = (RPC_FAILED, RPC_TIMEOUT, RPC_INCOMPATIBLE)
 ABSENT = (-702, -703, -704, -710, -712)  # the object has just been removed, or is being written
 
 
@@ -64,8 +65,8 @@ def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> s
 
 def master_error(code: int) -> Unreachable:
     """A master of an unsupported version accepts the client, and then fails its calls just as a dead master does."""
-    advice = "; if it is running, its version may be the cause: RAGFS supports the masters 0.3.13 and 0.3.14"
-    return Unreachable(f"the master returned error {code}{advice if code == RPC_FAILED else ''}")
+    advice = f"; if it is running, its version may be the cause: this client is {client_version()}; {working_pairs()}"
+    return Unreachable(f"the master returned error {code}{'' if code == RPC_TIMEOUT else advice}")
 
 
 def route_to(role: str, address: str) -> str:

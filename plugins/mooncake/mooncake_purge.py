@@ -56,6 +56,6 @@ def answer(client, erase_files: Callable[[list[str]], None]) -> None:
         except OSError as error:
             problem = str(error)
         client.put(reply_key(node, request["id"]), json.dumps({"problem": problem}).encode())
-    except ValueError:
+    except (ValueError, RuntimeError):  # the client 0.3.15 raises the second for an I/O error of its own disk
         pass  # the request could not be read; its sender repeats it
     client.remove(request_key(node), True)

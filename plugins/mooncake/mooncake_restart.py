@@ -24,7 +24,7 @@ from mooncake_network import MASTER_FAILED, Unreachable, locate, master_error
 NOT_FOUND = -704
 POLL_S = 0.2
 LOCK_WAIT_S = 30  # a host that has lost its parent normally exits within seconds
-EXPIRY_WAIT_S = 60  # by default, the master 0.3.13 remembers a client for 10 s, and 0.3.14 for 30 s
+EXPIRY_WAIT_S = 60  # by default, the master 0.3.13 remembers a client for 10 s, and later ones for 30 s
 SWEEP_S = 1  # the master drops a client's objects one by one, and the sentinel may be the first
 REFRESH_S = 1
 
@@ -98,7 +98,7 @@ class Handover:
 def wait_for_expiry(client, sentinel: str) -> bool:
     """Returns False if the master still lists the sentinel after EXPIRY_WAIT_S. Raises Unreachable."""
     deadline = time.monotonic() + EXPIRY_WAIT_S
-    # is_exist() would not do: the master 0.3.14 hides a silent client's objects for a while before it drops them.
+    # is_exist() would not do: from 0.3.14 on, the master hides a silent client's objects before it drops them.
     while (code := client.get_size(sentinel)) != NOT_FOUND:
         if code in MASTER_FAILED:
             raise master_error(code)

@@ -29,6 +29,7 @@ inline int32_t status_of(int64_t code) {
     case kNoSpace:
     case -10:                              // BUFFER_OVERFLOW
     case -1203:                            // KEYS_ULTRA_LIMIT
+    case -1204:                            // NO_AVAILABLE_DISK
     case -1700: return RAGFS_ENGINE_FULL;  // TENANT_QUOTA_EXCEEDED
     case kBadParameters:
     case -400: return RAGFS_ENGINE_INVALID_ARGUMENT;  // INVALID_KEY
@@ -41,9 +42,11 @@ inline int32_t status_of(int64_t code) {
     case -714:                                        // OBJECT_REPLICA_BUSY
     case -800:                                        // TRANSFER_FAIL
     case -900:                                        // RPC_FAIL
+    case -903:                                        // RPC_INCOMPATIBLE
     case -1601: return RAGFS_ENGINE_UNAVAILABLE;      // DFS_SERVICE_UNAVAILABLE
     case -705: return RAGFS_ENGINE_EXISTS;            // OBJECT_ALREADY_EXISTS
     case -801: return RAGFS_ENGINE_INVALID_DATA;      // CHECKSUM_MISMATCH
+    case -902:                                        // RPC_NOT_SUPPORTED
     case -1012: return RAGFS_ENGINE_NOT_SUPPORTED;    // NOT_SUPPORTED
     default: return RAGFS_ENGINE_INTERNAL;
   }

@@ -6,6 +6,8 @@
 #include <thread>
 #include <utility>
 
+#include "plugins/yuanrong/sdk.h"
+
 namespace ragfs::yuanrong {
 namespace {
 
@@ -13,6 +15,23 @@ using datasystem::KVClient;
 using datasystem::Status;
 
 constexpr const char* kProbeKey = "ragfs:health";  // never stored
+
+Status try_requests(KVClient& client) {
+  datasystem::Optional<datasystem::ReadOnlyBuffer> value;
+  if (Status got = client.Get(std::string(kProbeKey), value); !got.IsOk() && got.GetCode() != datasystem::K_NOT_FOUND) {
+    return got;
+  }
+#if RAGFS_YUANRONG_HAS_COORDINATOR
+  // When a worker returns, the SDK reads from it some seconds before it sends it writes again. Other errors of this
+  // write, such as a full worker, are no reason to stop using the worker.
+  datasystem::SetParam param;
+  param.writeMode = datasystem::WriteMode::NONE_L2_CACHE_EVICT;
+  if (Status set = client.Set("ragfs:health:write", "1", param); set.GetCode() == datasystem::K_NO_AVAILABLE_WORKER) {
+    return set;
+  }
+#endif
+  return {};
+}
 
 void destroy_in_background(std::shared_ptr<KVClient> client) {
   std::thread([client = std::move(client)]() mutable {
@@ -47,8 +66,27 @@ Status FailoverClient::connect() {
     done = connect_to(index, &unused);
     if (unused != nullptr) destroy_in_background(std::move(unused));
   } while (!done.IsOk() && ++index < addresses_.size());
-  if (done.IsOk()) detector_thread_ = std::jthread([this](const std::stop_token& stop) { run_detector(stop); });
+  if (done.IsOk()) {
+    detector_thread_ = std::jthread([this](const std::stop_token& stop) { run_detector(stop); });
+  } else {
+    check_version();
+  }
   return done;
+}
+
+void FailoverClient::check_version() {
+  if (addresses_.empty()) return;
+  std::unique_lock lock(mutex_);
+  const size_t index = current_index_;
+  lock.unlock();
+  std::string found = version_mismatch(addresses_[index]);
+  lock.lock();
+  mismatch_ = std::move(found);
+}
+
+std::string FailoverClient::mismatch() const {
+  const std::lock_guard lock(mutex_);
+  return mismatch_;
 }
 
 void FailoverClient::run_detector(const std::stop_token& stop) {
@@ -57,6 +95,7 @@ void FailoverClient::run_detector(const std::stop_token& stop) {
   std::condition_variable_any timer;
   std::unique_lock lock(timer_mutex);
   while (!timer.wait_for(lock, stop, SplitDetector::kPeriod, [&] { return stop.stop_requested(); })) {
+    if (probe_failed_) check_version();  // the worker may have been upgraded
     detector_.step(*client());
   }
 }
@@ -66,10 +105,13 @@ std::shared_ptr<KVClient> FailoverClient::client() const {
   return client_;
 }
 
-Status FailoverClient::probe() const {
-  datasystem::Optional<datasystem::ReadOnlyBuffer> value;
-  Status got = client()->Get(std::string(kProbeKey), value);
-  return got.GetCode() == datasystem::K_NOT_FOUND ? Status() : got;
+Status FailoverClient::probe() {
+  Status done = try_requests(*client());
+  probe_failed_ = !done.IsOk();
+  if (!done.IsOk()) return done;
+  const std::lock_guard lock(mutex_);
+  mismatch_.clear();
+  return {};
 }
 
 void FailoverClient::start_failover() {

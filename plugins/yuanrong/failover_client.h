@@ -20,13 +20,9 @@
 #include <vector>
 
 #include "plugins/yuanrong/split_detector.h"
+#include "plugins/yuanrong/worker_protocol.h"
 
 namespace ragfs::yuanrong {
-
-struct WorkerAddress {
-  std::string host;
-  int32_t port = 0;
-};
 
 class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
  public:
@@ -37,8 +33,10 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   datasystem::Status connect();
   // The current worker's client. nullptr until connect() succeeds, and after shut_down().
   std::shared_ptr<datasystem::KVClient> client() const;
-  // Checks the worker with a get of an absent key. Takes at most the SDK's request timeout.
-  datasystem::Status probe() const;
+  // Checks the worker with a get of an absent key, and with a write. Each takes at most the SDK's request timeout.
+  datasystem::Status probe();
+  // Says why connect() or the latest probes have failed if the cause is the worker's version. Otherwise returns "".
+  std::string mismatch() const;
   // The latest result of a SplitDetector, which runs on a thread from connect() until shut_down().
   bool is_cluster_split() const { return detector_.is_split(); }
   // Tries each other worker once, on a background thread. Does nothing if a failover is already running, or if the
@@ -51,16 +49,19 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   // Connects to addresses_[index] and makes it the current worker. *unused receives the client that the caller must
   // destroy: the previous one on success, the new one on failure.
   datasystem::Status connect_to(size_t index, std::shared_ptr<datasystem::KVClient>* unused);
+  void check_version();
   void run_detector(const std::stop_token& stop);
 
   const datasystem::ConnectOptions options_;
   const std::vector<WorkerAddress> addresses_;
   std::atomic<bool> failing_over_{false};
+  std::atomic<bool> probe_failed_{false};
   SplitDetector detector_;
   std::jthread detector_thread_;
   mutable std::mutex mutex_;  // guards the members below
   std::shared_ptr<datasystem::KVClient> client_;
   size_t current_index_ = 0;
+  std::string mismatch_;
 };
 
 }  // namespace ragfs::yuanrong

@@ -3,10 +3,9 @@
 // Thread safety: a pure function.
 #pragma once
 
-#include <datasystem/utils/status.h>
-
 #include <cstdint>
 
+#include "plugins/yuanrong/sdk.h"
 #include "ragfs/ragfs_engine_v1.h"
 
 namespace ragfs::yuanrong {
@@ -35,6 +34,16 @@ inline int32_t status_of(datasystem::StatusCode code) {
     case K_RPC_DEADLINE_EXCEEDED:
     case K_URMA_WAIT_TIMEOUT:
     case K_FUTURE_TIMEOUT: return RAGFS_ENGINE_TIMEOUT;
+#if RAGFS_YUANRONG_HAS_COORDINATOR
+    case K_NO_AVAILABLE_WORKER:
+    case K_NOT_OWNER:
+    case K_METADATA_OWNER_UNAVAILABLE:
+    case K_RPC_PEER_DEAD:
+    case K_RPC_NETWORK_BLIP:
+    case K_URMA_WORKER_UNAVAILABLE:
+    case K_URMA_DATA_WORKER_UNAVAILABLE:
+    case K_URMA_READ_SOURCE_DENIED:
+#endif
     case K_NOT_READY:
     case K_NOT_AUTHORIZED:
     case K_INTERRUPTED:

@@ -9,8 +9,6 @@
 
 namespace ragfs::yuanrong {
 
-constexpr const char* kTestedVersion = "0.8.1";
-
 // Reads the file VERSION next to the SDK's library directory. Returns "" if the file is missing.
 inline std::string version_of(const std::filesystem::path& library) {
   std::ifstream file(library.parent_path().parent_path() / "VERSION");
@@ -24,8 +22,8 @@ inline std::string version_warning(const std::string& built, const std::string& 
   if (!loaded.empty() && loaded != built) {
     return "openYuanrong's SDK is " + loaded + ", but the plugin was built for " + built + "; rebuild the plugin";
   }
-  if (built == kTestedVersion) return {};
-  return "openYuanrong's SDK is " + built + "; only " + kTestedVersion + " has been tested";
+  if (built == "0.8.1" || built == "0.10.1") return {};
+  return "openYuanrong's SDK is " + built + "; only 0.8.1 and 0.10.1 have been tested";
 }
 
 }  // namespace ragfs::yuanrong

@@ -18,6 +18,7 @@
 
 #include "plugins/support/options.h"
 #include "plugins/yuanrong/failover_client.h"
+#include "plugins/yuanrong/sdk.h"
 #include "plugins/yuanrong/status.h"
 #include "plugins/yuanrong/version.h"
 
@@ -36,8 +37,9 @@ using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 
 constexpr uint32_t kMaxBatchKeys = 64;            // recommended by the SDK's manual
-constexpr uint32_t kMaxTransactionKeys = 8;       // the SDK's limit
 constexpr uint64_t kMaxValueBytes = 64ULL << 20;  // the worker's memory is the real limit
+// The SDK's limit. Later SDKs still declare MSetTx(), but fail every call of it.
+constexpr uint32_t kMaxTransactionKeys = RAGFS_YUANRONG_HAS_COORDINATOR ? 0 : 8;
 
 thread_local std::string last_failure;
 
@@ -51,11 +53,6 @@ void set_results(Item* items, size_t count, const Status& status) {
     items[i].status = mapped;
     items[i].engine_code = static_cast<int32_t>(status.GetCode());
   }
-}
-// The worker fails a whole call with this error if one of its keys is concurrently deleted and recreated.
-bool lost_race_with_delete(const Status& status) {
-  return status.GetCode() == datasystem::K_RUNTIME_ERROR &&
-         status.GetMsg().find("not exists in metaTable") != std::string::npos;
 }
 std::string key_of(const Item& item) { return {item.key, item.key_size}; }
 StringView value_of(const Item& item) { return {static_cast<const char*>(item.data), item.size}; }
@@ -105,6 +102,29 @@ void configure_sdk_logging(const std::string& log_dir) {
   ::setenv("DATASYSTEM_LOG_MONITOR_ENABLE", "false", 0);
 }
 
+// `address` is that of the server at which the workers register.
+auto make_discovery(const std::string& address, const std::string& cluster) {
+#if RAGFS_YUANRONG_HAS_COORDINATOR
+  datasystem::CoordinatorServiceDiscoveryOptions options;
+  options.serviceAddress = address;
+  options.clusterName = cluster;
+  return std::make_shared<datasystem::CoordinatorServiceDiscovery>(options);
+#else
+  datasystem::ServiceDiscoveryOptions options;
+  options.etcdAddress = address;
+  options.clusterName = cluster;
+  return std::make_shared<datasystem::ServiceDiscovery>(options);
+#endif
+}
+
+// The SDK cannot tell a registry of the other generation from one that is down.
+std::string discovery_failure(const std::string& address, const Status& status) {
+  return "no worker was found through " + address +
+         "; etcd_address must name etcd with the SDK 0.8.1, and a coordinator with 0.10.1, and this SDK "
+         "is " RAGFS_YUANRONG_VERSION ": " +
+         status.ToString();
+}
+
 int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, char* error, size_t error_size) {
   *out = nullptr;
   Options options(raw, count);
@@ -116,7 +136,10 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
   connect.accessKey = options.text("access_key");
   connect.secretKey = options.text("secret_key");
   connect.tenantId = options.text("tenant_id");
-  connect.enableCrossNodeConnection = options.flag("cross_node");
+  [[maybe_unused]] const bool cross_node = options.flag("cross_node");
+#if !RAGFS_YUANRONG_HAS_COORDINATOR  // later SDKs have no such option, and choose the route themselves
+  connect.enableCrossNodeConnection = cross_node;
+#endif
   const std::string etcd = options.text("etcd_address");
   const std::string cluster = options.text("cluster_name");
   configure_sdk_logging(options.text("log_dir"));
@@ -126,19 +149,21 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
     return RAGFS_ENGINE_INVALID_ARGUMENT;
   }
   if (!etcd.empty()) {
-    datasystem::ServiceDiscoveryOptions discovery;
-    discovery.etcdAddress = etcd;
-    discovery.clusterName = cluster;
-    connect.serviceDiscovery = std::make_shared<datasystem::ServiceDiscovery>(discovery);
+    connect.serviceDiscovery = make_discovery(etcd, cluster);
     if (const Status found = connect.serviceDiscovery->Init(); !found.IsOk()) {
-      copy_string("etcd at " + etcd + ": " + found.ToString(), error, error_size);
+      copy_string(discovery_failure(etcd, found), error, error_size);
       return RAGFS_ENGINE_UNAVAILABLE;
     }
     addresses.clear();  // FailoverClient uses service discovery only if it has no addresses
   }
   auto connection = std::make_shared<FailoverClient>(connect, std::move(addresses));
   if (const Status done = connection->connect(); !done.IsOk()) {
-    copy_string("the worker cannot be reached: " + done.ToString(), error, error_size);
+    if (const std::string mismatch = connection->mismatch(); !mismatch.empty()) {
+      copy_string(mismatch, error, error_size);
+      return RAGFS_ENGINE_UNAVAILABLE;  // the worker may be the next to be upgraded
+    }
+    copy_string(etcd.empty() ? "the worker cannot be reached: " + done.ToString() : discovery_failure(etcd, done),
+                error, error_size);
     const bool permanent =
         done.GetCode() == datasystem::K_INVALID || done.GetCode() == datasystem::K_CLIENT_WORKER_VERSION_MISMATCH;
     return permanent ? RAGFS_ENGINE_INVALID_ARGUMENT : RAGFS_ENGINE_UNAVAILABLE;
@@ -230,6 +255,12 @@ void erase_many(Handle* handle, Item* items, size_t count, int64_t) {
   }
 }
 
+// The worker fails a whole call with this error if one of its keys is concurrently deleted and recreated.
+bool lost_race_with_delete(const Status& status) {
+  return status.GetCode() == datasystem::K_RUNTIME_ERROR &&
+         status.GetMsg().find("not exists in metaTable") != std::string::npos;
+}
+
 int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
   last_failure.clear();
   uint32_t ttl_seconds = ttl_seconds_of(items[0]);
@@ -250,13 +281,14 @@ int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
   const int32_t status = record_status(handle->connection->probe());
   if (status != RAGFS_ENGINE_OK) {
+    if (std::string mismatch = handle->connection->mismatch(); !mismatch.empty()) last_failure = std::move(mismatch);
     handle->connection->start_failover();
     return status;
   }
   if (!handle->connection->is_cluster_split()) return RAGFS_ENGINE_OK;
   last_failure =
       "the workers see only a part of each other's keys. If all of them run, their metadata service has lost its data: "
-      "restart all workers, and use etcd (docs/guides/engines.md)";
+      "restart all workers (docs/guides/engines.md)";
   return RAGFS_ENGINE_UNAVAILABLE;
 }
 
@@ -266,7 +298,7 @@ void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure,
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   // Finds the file of the loaded SDK from the address of one of its functions.
   Dl_info sdk{};
-  const bool found = ::dladdr(reinterpret_cast<const void*>(&datasystem::KVClient::EmbeddedInstance), &sdk) != 0;
+  const bool found = ::dladdr(reinterpret_cast<const void*>(&datasystem::Status::StatusCodeName), &sdk) != 0;
   const std::string text = version_warning(RAGFS_YUANRONG_VERSION, found ? version_of(sdk.dli_fname) : "");
   copy_string(text, out, out_size);
   return number == 0 && !text.empty() ? 1 : 0;
@@ -283,7 +315,7 @@ constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     get_many,
                                     put_many,
                                     erase_many,
-                                    put_if_absent_tx,
+                                    kMaxTransactionKeys > 0 ? put_if_absent_tx : nullptr,
                                     health,
                                     last_error,
                                     warning};

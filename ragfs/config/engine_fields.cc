@@ -104,9 +104,10 @@ const Section& yuanrong_fields() {
             .help("Other workers of the same cluster, as HOST:PORT. They are tried in order if the first worker does "
                   "not respond."),
         field("etcd_address", &YuanrongSection::etcd_address)
-            .help("HOST:PORT of the etcd server where the workers register. If set, the SDK discovers a worker there, "
-                  "and host, port and other_workers are not used."),
-        field("cluster_name", &YuanrongSection::cluster_name).help("etcd: name of the cluster."),
+            .help(
+                "HOST:PORT where the workers register: their coordinator, or etcd with 0.8.1. If set, the SDK finds a "
+                "worker there, and host, port and other_workers are not used."),
+        field("cluster_name", &YuanrongSection::cluster_name).help("Name of the cluster at etcd_address."),
         field("connect_timeout_ms", &YuanrongSection::connect_timeout_ms)
             .help("Time limit for opening a connection.")
             .range(500, 60'000, "ms"),
@@ -117,7 +118,7 @@ const Section& yuanrong_fields() {
     };
     for (Field& f : yuanrong_auth_fields()) s.fields.push_back(std::move(f));
     s.fields.push_back(field("cross_node", &YuanrongSection::cross_node)
-                           .help("Let the SDK fail over to another worker of the cluster."));
+                           .help("Let the SDK 0.8.1 fail over to another worker. Later ones decide that themselves."));
     s.fields.push_back(field("log_dir", &YuanrongSection::log_dir)
                            .help("Directory for the SDK's error logs; empty: $XDG_STATE_HOME/ragfs/yuanrong-log.")
                            .is_host_path());

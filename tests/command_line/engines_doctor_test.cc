@@ -31,7 +31,7 @@ TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure_INTEGRATION_NOTSAN)
   const std::string section = fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port());
   const Outcome healthy = doctor("yuanrong", section);
   EXPECT_EQ(healthy.code, 0) << healthy.err;
-  expect_output_contains(healthy, {"a value was stored and read back", "openYuanrong DataSystem SDK 0.8.1"});
+  expect_output_contains(healthy, {"a value was stored and read back", "openYuanrong DataSystem SDK 0.10.1"});
   worker.kill();
   const Outcome unreachable = doctor("yuanrong", section);
   EXPECT_NE(unreachable.code, 0);
@@ -47,7 +47,7 @@ TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure_FULL) {
   const Outcome healthy =
       doctor("mooncake", fmt::format("mooncake: {{python: '{}', global_segment_size: 64MiB}}", dir_.file("slow")));
   EXPECT_EQ(healthy.code, 0) << healthy.err;
-  expect_output_contains(healthy, {"a value was stored and read back", "Mooncake client 0.3.13"});
+  expect_output_contains(healthy, {"a value was stored and read back", "Mooncake client 0.3.15"});
   const Outcome without_memory = doctor("mooncake", start + "0}");
   EXPECT_NE(without_memory.code, 0);
   expect_output_contains(without_memory, {"FAIL  cache provider mooncake", "no writable segment"});

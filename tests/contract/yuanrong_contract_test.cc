@@ -24,7 +24,7 @@ ProviderCase yuanrong(std::string name, bool in_process) {
                 if (std::string reason = engine_test::missing_plugin("yuanrong"); !reason.empty()) {
                   return ProviderHarness{.skip_reason = std::move(reason)};
                 }
-                // Shared by all tests, each with its own keys, because it takes a second to start.
+                // Shared by all tests, each with its own keys, because it takes seconds to start.
                 static const auto worker = std::make_shared<YuanrongWorker>();
                 return ProviderHarness{.engine = worker,
                                        .provider = engine_test::connected_provider(worker->config(in_process)),
@@ -49,7 +49,7 @@ RAGFS_PROVIDER_SUITE(Yuanrong_FULL, ProviderLoad, in_engine_host());
 // Inside our process, the SDK needs RTLD_DEEPBIND to keep its RE2 apart from ours. AddressSanitizer forbids that flag.
 ProviderCase inside_process() { return yuanrong("yuanrong_in_process_NOASAN_NOTSAN", true); }
 RAGFS_PROVIDER_BASICS(YuanrongInProcess_INTEGRATION, inside_process());
-RAGFS_PROVIDER_SUITE(YuanrongInProcess_INTEGRATION, ProviderBatches, inside_process());
+RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderBatches, inside_process());
 RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderValues, inside_process());
 RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderCapabilitiesContract, inside_process());
 RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderLoad, inside_process());

@@ -22,7 +22,7 @@ std::string eval_in_host(const std::string& expression, const std::vector<std::s
   std::vector<std::string> command = {"env"};
   command.insert(command.end(), environment.begin(), environment.end());
   const std::string program =
-      "import sys, types; sys.path.insert(0, sys.argv[1]); import mooncake_adapter as host; print(" + expression + ")";
+      "import sys; sys.path.insert(0, sys.argv[1]); import mooncake_adapter as host; print(" + expression + ")";
   command.insert(command.end(), {"python3", "-B", "-c", program, source_file("plugins/mooncake")});
   std::string out;
   EXPECT_EQ(redis_test::run_program(command, &out), 0) << out;
@@ -31,13 +31,13 @@ std::string eval_in_host(const std::string& expression, const std::vector<std::s
 
 const std::map<int32_t, std::vector<int64_t>> kMooncakeCodes = {
     {RAGFS_ENGINE_MISS, {-702, -703, -704, -707, -710, -712, -1101, -1102}},
-    {RAGFS_ENGINE_UNAVAILABLE, {-101,  -103,  -706,  -708,  -714,  -800,  -900,  -1000, -1001, -1002,
+    {RAGFS_ENGINE_UNAVAILABLE, {-101,  -103,  -706,  -708,  -714,  -800,  -900,  -903,  -1000, -1001, -1002,
                                 -1003, -1004, -1005, -1006, -1007, -1008, -1009, -1010, -1011, -1601}},
     {RAGFS_ENGINE_TIMEOUT, {-901, -1600}},
     {RAGFS_ENGINE_INVALID_ARGUMENT, {-400, -600}},
     {RAGFS_ENGINE_INVALID_DATA, {-801}},
-    {RAGFS_ENGINE_FULL, {-10, -200, -1203, -1700}},
-    {RAGFS_ENGINE_NOT_SUPPORTED, {-1012}},
+    {RAGFS_ENGINE_FULL, {-10, -200, -1203, -1204, -1700}},
+    {RAGFS_ENGINE_NOT_SUPPORTED, {-902, -1012}},
     {RAGFS_ENGINE_EXISTS, {-705}},
     {RAGFS_ENGINE_INTERNAL, {-1, -500, -601, -1100, -1103, -1500}},
 };
@@ -109,10 +109,11 @@ TEST(MooncakeMapping, HostRejectsMockUbAndAcceptsUbshmem) {
 
 TEST(MooncakeMapping, WarnsAboutOtherVersions) {
   const auto warnings = [](const std::string& version) {
-    return eval_in_host("*host.Store.warnings(types.SimpleNamespace(version=lambda: '" + version + "'))");
+    return eval_in_host("*host.mooncake_versions.version_warnings('" + version + "')");
   };
   EXPECT_EQ(warnings("0.3.13.post1"), "");
-  EXPECT_EQ(warnings("0.4.0"), "Mooncake's client is 0.4.0; only 0.3.13 has been tested");
+  EXPECT_EQ(warnings("0.3.15"), "");
+  EXPECT_EQ(warnings("0.4.0"), "Mooncake's client is 0.4.0; only 0.3.15 and 0.3.13 have been tested");
 }
 
 }  // namespace

@@ -12,7 +12,15 @@ import tempfile
 from pathlib import Path
 
 from harness.command import PROGRAM
-from harness.demo_engines import MASTER_FLAGS, MooncakeMaster, Redis, Worker, installed_package, start_etcd
+from harness.demo_engines import (
+    MASTER_FLAGS,
+    MooncakeMaster,
+    Redis,
+    Worker,
+    installed_package,
+    start_coordinator,
+    start_etcd,
+)
 from harness.demo_nodes import Node, Service, Site, wait_for
 from harness.hosts import Host, Link
 from harness.support import installed_tool, run
@@ -138,9 +146,9 @@ class MooncakeCluster(Cluster):
 
 class YuanrongCluster(Cluster):
     def _start(self) -> None:
-        etcd = f"--etcd_address=127.0.0.1:{start_etcd(self.site).port}"
+        coordinator = start_coordinator(self.site)
         flags = ["--ipc_through_shared_memory=false"] if self._has_links else []  # a Unix socket would avoid the link
-        workers = [Worker(self.site, f"worker-{number}", etcd, *flags) for number in range(3)]
+        workers = [Worker(self.site, f"worker-{number}", coordinator, *flags) for number in range(3)]
         first, second, self.victim = self.workers = [worker.ready() for worker in workers]
         self.caches = [first.cache, second.cache | {"yuanrong": {"port": self._port_for(second)}}]
 

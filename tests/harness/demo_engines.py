@@ -1,4 +1,4 @@
-"""Starts each shared provider as its guide does. Only addresses and sizes differ.
+"""Starts each shared provider as its guide does. Only addresses, sizes and COORDINATOR_FLAGS differ.
 
 `caches` holds the section `cache` for each of two nodes. `server` is the process whose failure the demo shows.
 """
@@ -13,14 +13,17 @@ MASTER_FLAGS = ["--enable_offload=true", "--default_kv_lease_ttl=2s"]
 WORKER_FLAGS = [
     "--rocksdb_write_mode=none",
     "--oc_thread_num=64",
-    "--rpc_thread_num=4",
     "--sc_regular_socket_num=0",
     "--sc_stream_socket_num=0",
 ]
+# A new coordinator waits for the workers of its predecessor. These timeouts shorten that from 10 s to 4 s.
+COORDINATOR_FLAGS = ["--node_timeout_s=3", "--node_dead_timeout_s=4"]
 
 
-def installed_package(name: str) -> Path:
-    for packages in [*ROOT.glob("build/venv/lib/python3*/site-packages"), ROOT / "build/yuanrong"]:
+def installed_package(name: str, environment: str = "venv") -> Path:
+    """`environment` is a folder of build/. `old-engines` has the oldest supported releases."""
+    only_sdk = [ROOT / "build/yuanrong"] if environment == "venv" else []
+    for packages in [*ROOT.glob(f"build/{environment}/lib/python3*/site-packages"), *only_sdk]:
         if (packages / name).exists():
             return packages / name
     raise Failure(f"{name} is missing; run scripts/install_test_tools.sh")
@@ -70,17 +73,17 @@ class Redis:
 
 
 class MooncakeMaster(Service):
-    def __init__(self, site: Site, flags: list[str] = MASTER_FLAGS):
-        port = site.port()
+    def __init__(self, site: Site, flags: list[str] = MASTER_FLAGS, environment: str = "venv"):
+        port, self.environment = site.port(), environment
         super().__init__(
             site,
             "mooncake_master",
             port,
             [
-                installed_package("mooncake/mooncake_master"),
-                *flags,
+                installed_package("mooncake/mooncake_master", environment),
                 f"--rpc_port={port}",
                 f"--metrics_port={site.port()}",
+                *flags,
             ],
         )
         self.ready()
@@ -89,7 +92,7 @@ class MooncakeMaster(Service):
         return {
             "provider": "mooncake",
             "mooncake": {
-                "python": str(installed_tool("venv/bin/python3")),
+                "python": str(installed_tool(f"{self.environment}/bin/python3")),
                 "master_server_addr": f"{host}:{self.port}",
                 **settings,
             },
@@ -112,26 +115,39 @@ class Mooncake:
         self.caches = [self.server.cache()] * 2
 
 
+def yuanrong_program(name: str, environment: str = "venv") -> list:
+    """The program rejects a long HOME, so it gets a short one that it cannot write, and uses its working directory."""
+    package = installed_package("yr/datasystem", environment)
+    flags = ["--log_dir=./logs", *(["--rocksdb_store_dir=./rocks"] if name == "worker" else [])]
+    return ["env", f"LD_LIBRARY_PATH={package}/lib", "HOME=/proc", package / f"datasystem_{name}", *flags]
+
+
+def start_coordinator(site: Site) -> str:
+    """Returns the flag with which a worker joins it."""
+    flag = f"--coordinator_address=127.0.0.1:{(port := site.port())}"
+    program = yuanrong_program("coordinator")
+    Service(site, "coordinator", port, [*program, flag, *COORDINATOR_FLAGS]).ready()
+    return flag
+
+
 class Worker(Service):
     """An openYuanrong worker. `dscli start` runs the same program as a daemon."""
 
-    def __init__(self, site: Site, name: str, *flags: str):
-        port, package = site.port(), installed_package("yr/datasystem")
-        self.cache = {"provider": "yuanrong", "yuanrong": {"port": port}}
+    def __init__(self, site: Site, name: str, *flags: str, environment: str = "venv"):
+        port, is_old = site.port(), environment != "venv"
+        sdk = {"sdk_dir": str(ROOT / "build" / environment)} if is_old else {}
+        self.cache = {"provider": "yuanrong", "yuanrong": {"port": port, **sdk}}
         super().__init__(
             site,
             name,
             port,
             [
-                "env",
-                f"LD_LIBRARY_PATH={package}/lib",
-                f"HOME={site.home / name}",
-                package / "datasystem_worker",
+                *yuanrong_program("worker", environment),
                 f"--worker_address=127.0.0.1:{port}",
                 "--shared_memory_size_mb=256",
                 *WORKER_FLAGS,
                 *flags,
-                f"--ready_check_path={site.home / name}/ready",
+                f"--{'ready' if is_old else 'health'}_check_path={site.home / name}/ready",
                 f"--unix_domain_socket_dir={site.home / name}",
             ],
         )
@@ -144,12 +160,18 @@ class Worker(Service):
         return (self.folder / "ready").exists()
 
 
+def old_worker(site: Site) -> Worker:
+    """A worker of 0.8, which needs no other server."""
+    flags = [f"--metastore_address=127.0.0.1:{site.port()}", "--start_metastore_service=true", "--rpc_thread_num=4"]
+    return Worker(site, "old-worker", *flags, environment="old-engines").ready()
+
+
 class Yuanrong:
-    description = "etcd, and an openYuanrong worker for each node"
+    description = "a coordinator, and an openYuanrong worker for each node"
 
     def __init__(self, site: Site):
-        etcd = f"--etcd_address=127.0.0.1:{start_etcd(site).port}"
-        workers = [Worker(site, f"worker-{name}", etcd) for name in "AB"]
+        coordinator = start_coordinator(site)
+        workers = [Worker(site, f"worker-{name}", coordinator) for name in "AB"]
         self.server = workers[0]
         self.caches = [worker.ready().cache for worker in workers]
 

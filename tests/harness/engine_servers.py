@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.demo_engines import COORDINATOR_FLAGS, yuanrong_program
 from harness.support import BUILD, installed_tool, reserved_port, run, wait_until
 
 CLONE_NEWNET = 0x40000000
@@ -92,32 +93,29 @@ def mooncake(home: Path):
 def yuanrong(home: Path, memory_mib: int = 64):
     if not (BUILD / "libragfs_engine_yuanrong.so").exists():
         pytest.skip(f"the plugin was not built; openYuanrong may have no wheel for Python {sys.version.split()[0]}")
-    package = engine_package("yr/datasystem")
-    with reserved_port() as port, reserved_port() as metadata_port:
+    (coordinator_home := home / "coordinator").mkdir()
+    with reserved_port() as port, reserved_port() as coordinator_port:
+        address = f"--coordinator_address=127.0.0.1:{coordinator_port}"
+        coordinator = [*yuanrong_program("coordinator"), address, *COORDINATOR_FLAGS]
         command = [
-            "env",
-            f"LD_LIBRARY_PATH={package}/lib",
-            package / "datasystem_worker",
+            *yuanrong_program("worker"),
             f"--worker_address=127.0.0.1:{port}",
-            f"--master_address=127.0.0.1:{port}",
-            f"--metastore_address=127.0.0.1:{metadata_port}",
-            "--start_metastore_service=true",
-            "--enable_distributed_master=false",
+            address,
             f"--shared_memory_size_mb={memory_mib}",
-            f"--log_dir={home}/log",
             f"--unix_domain_socket_dir={home}/s",
-            f"--ready_check_path={home}/ready",
-            f"--health_check_path={home}/healthy",
-            f"--rocksdb_store_dir={home}/rocks",
+            f"--health_check_path={home}/ready",
             f"--monitor_config_file={home}/ds.config",
             "--rocksdb_write_mode=none",
             "--log_monitor=false",
             "--oc_thread_num=4",
-            "--rpc_thread_num=4",
+            "--brpc_server_num_threads=8",
             "--sc_regular_socket_num=0",
             "--sc_stream_socket_num=0",
         ]
-        with running(command, home, lambda _: (home / "ready").exists()):
+        with (
+            running(coordinator, coordinator_home, lambda _: True),  # the worker waits for it
+            running(command, home, lambda _: (home / "ready").exists()),
+        ):
             yield {"provider": "yuanrong", "yuanrong": {"port": port}}
 
 

@@ -83,7 +83,8 @@ TEST_F(MooncakeDiskFailure, HungDeviceIsFenced) {
   ASSERT_TRUE(disk_->hang());
   ASSERT_TRUE(eventually([&] { return unmounted(); }));
   EXPECT_EQ(state(), State::fenced);
-  EXPECT_EQ(put_all(*owner_, {"key"}, 100), "");
+  // The client 0.3.15 waits for the disk before it unmounts it, so only a restart of the host gets rid of the disk.
+  EXPECT_TRUE(eventually([&] { return put_all(*owner_, {"key"}, 100).empty(); }));
   EXPECT_EQ(owner_->drain_disk(disk_->directory(), 0, Deadline::in_ms(200)).error().code, ErrorCode::timeout);
   owner_.reset();  // must not wait for the disk
   ASSERT_TRUE(disk_->resume());

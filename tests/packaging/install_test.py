@@ -53,6 +53,7 @@ def test_installed_build_works(tmp_path):
         "mooncake_disk.py",
         "mooncake_network.py",
         "mooncake_purge.py",
+        "mooncake_versions.py",
         "mooncake_restart.py",
     }
     for shell, file in completions.items():

@@ -14,7 +14,15 @@ import pytest
 
 from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
-from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
+from harness.demo_engines import (
+    MASTER_FLAGS,
+    WORKER_FLAGS,
+    MooncakeMaster,
+    Worker,
+    installed_package,
+    old_worker,
+    start_etcd,
+)
 from harness.demo_nodes import Failure, Node, Site, wait_for
 from harness.engine_servers import private_network, yuanrong
 from harness.levels import full
@@ -124,14 +132,16 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
 @pytest.mark.parametrize(
     ("client_ttl_s", "victims"),
     [
-        (20, "node and host"),  # the master 0.3.14 likewise remembers a client for longer than the pinned one
+        (20, "node and host"),
         full(20, "host"),
         full(20, "node"),
         full(3600, "node and host"),
     ],
 )
 def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site, client_ttl_s, victims):
-    master = MooncakeMaster(site, [*MASTER_FLAGS, f"--client_ttl={client_ttl_s}"])
+    # The master hides the objects of a silent client during the second part of that time, and then drops them.
+    flags = [f"--client_active_ttl_sec={client_ttl_s - 10}", "--client_suspicion_ttl_sec=10"]
+    master = MooncakeMaster(site, [*MASTER_FLAGS, *flags])
     storage = master.storage_node().healthy()
     first, second = (Node(site, name, master.cache()) for name in ("first", "second"))
     fill(first.healthy(), files := site.add_files(30))
@@ -343,11 +353,13 @@ def test_failed_start_gives_its_reason(site):
 @pytest.mark.full
 @pytest.mark.serial
 def test_workers_that_have_lost_their_metadata_are_reported(site):
+    """Only 0.8 has a metadata service inside a worker."""
     port = site.port()
     metastore = f"--metastore_address=127.0.0.1:{port}"
-    first = Worker(site, "first", metastore, "--start_metastore_service=true")
+    first = Worker(site, "first", metastore, "--start_metastore_service=true", environment="old-engines")
     wait_for("the metadata service", lambda: f":{port} " in run(["ss", "-ltn"]))
-    second = Worker(site, "second", metastore)  # a worker that joins later owns no keys at first
+    # A worker that joins later owns no keys at first.
+    second = Worker(site, "second", metastore, environment="old-engines")
     nodes = [Node(site, f"node-{worker.name}", worker.ready().cache).healthy() for worker in (first, second)]
     first.kill()
     first.restart()
@@ -384,6 +396,16 @@ def test_files_of_the_wheel_find_both_engines(site, tmp_path):
         )
         (packages / "yr").symlink_to(installed_package("yr"))
         check(cache)
+
+    # The same installation serves the SDK and the workers of 0.8, and rejects an SDK for which it has no plugin.
+    (packages / "yr").unlink()
+    (packages / "yr").symlink_to(installed_package("yr", "old-engines"))
+    check({"provider": "yuanrong", "yuanrong": {"port": old_worker(site).port}})
+    (unknown := tmp_path / "sdk/lib").mkdir(parents=True)
+    (unknown / "libdatasystem.so").touch()
+    (unknown.parent / "VERSION").write_text("0.11.0\n")
+    with pytest.raises(Failure, match=r'version "0\.11\.0", but RAGFS was built for \[0\.10\.1, 0\.8\.1\]'):
+        check({"provider": "yuanrong", "yuanrong": {"sdk_dir": str(unknown.parent)}})
 
     master = MooncakeMaster(site)
     master.storage_node().healthy()

@@ -1,5 +1,6 @@
 #include "tests/plugins/engine_packages.h"
 
+#include <cstdlib>
 #include <filesystem>
 #include <stdexcept>
 
@@ -9,8 +10,10 @@
 namespace ragfs::engine_test {
 
 std::string engine_python() {
-  redis_test::test_tool("venv/requirements.sha256");  // written last
-  return source_file("build/venv/bin/python3");
+  const char* const selected = std::getenv("RAGFS_TEST_ENGINES");
+  const std::string environment = selected == nullptr ? "venv" : selected;
+  redis_test::test_tool(environment + "/requirements.sha256");  // written last
+  return source_file("build/" + environment + "/bin/python3");
 }
 
 std::string engine_packages() {

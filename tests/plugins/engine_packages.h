@@ -1,5 +1,7 @@
 // Locates the engine wheels that scripts/install_test_tools.sh installs.
 //
+// RAGFS_TEST_ENGINES=old-engines selects that folder of build/ instead of `venv`, which has the newest releases.
+//
 // Thread-safety: all functions may be called from any thread. They throw if the wheels are missing.
 #pragma once
 

@@ -1,5 +1,6 @@
 #include "tests/plugins/mooncake_cluster.h"
 
+#include <fmt/format.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -11,6 +12,7 @@
 #include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::engine_test {
 
@@ -38,6 +40,7 @@ MooncakeCluster::MooncakeCluster(bool offload, int lease_ttl_s) : offload_(offlo
 
 MooncakeCluster::~MooncakeCluster() {
   redis_test::end_program(owner_);
+  redis_test::end_program(etcd_);
   kill();
   redis_test::end_program(namespace_);
 }
@@ -74,14 +77,27 @@ void MooncakeCluster::start() {
                                       "--logtostderr"};
   if (offload_) command.emplace_back("--enable_offload=true");
   master_ = redis_test::start_program(inside(command), dir_ / "master");
-  const auto listens = [&] {
-    std::ifstream in("/proc/" + std::to_string(namespace_) + "/net/tcp");
-    std::string sockets;
-    std::getline(in, sockets, '\0');
-    return sockets.contains(":C383 00000000:0000 0A");  // port 50051 in state LISTEN
-  };
-  if (eventually(listens)) return;
+  if (eventually([&] { return is_listening(50051); })) return;
   throw std::runtime_error("the Mooncake master did not start: " + redis_test::log_tail(dir_ / "master"));
+}
+
+bool MooncakeCluster::is_listening(uint16_t port) const {
+  std::ifstream in("/proc/" + std::to_string(namespace_) + "/net/tcp");
+  std::string sockets;
+  std::getline(in, sockets, '\0');
+  return sockets.contains(fmt::format(":{:04X} 00000000:0000 0A", port));  // 0A is the state LISTEN
+}
+
+void MooncakeCluster::add_etcd() {
+  const std::string unpacked = source_file("build/etcd/usr/bin/etcd");  // absent if etcd is on the PATH
+  const std::string url = "http://127.0.0.1:2379";
+  etcd_ =
+      redis_test::start_program(inside({std::filesystem::exists(unpacked) ? unpacked : "etcd",
+                                        "--data-dir=" + (dir_ / "etcd-data"), "--listen-client-urls=" + url,
+                                        "--advertise-client-urls=" + url, "--listen-peer-urls=http://127.0.0.1:2380"}),
+                                dir_ / "etcd");
+  if (eventually([&] { return is_listening(2379); })) return;
+  throw std::runtime_error("etcd did not start: " + redis_test::log_tail(dir_ / "etcd"));
 }
 
 void MooncakeCluster::add_owner() {

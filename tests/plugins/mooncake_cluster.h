@@ -26,7 +26,8 @@ class MooncakeCluster {
 
   // Starts a process that contributes a 64 MiB segment.
   void add_owner();
-  void start();  // these five methods control the master
+  void add_etcd();  // listens on 127.0.0.1:2379 in the namespace
+  void start();     // these five methods control the master
   void kill();
   void pause();
   void resume();
@@ -46,6 +47,7 @@ class MooncakeCluster {
   const redis_test::TempDir& dir() const { return dir_; }
 
  private:
+  bool is_listening(uint16_t port) const;
   engine::EngineConfig config_of(const MooncakeSection& section) const;
 
   const bool offload_;
@@ -54,6 +56,7 @@ class MooncakeCluster {
   pid_t namespace_ = 0;  // a process that keeps the namespace alive
   pid_t master_ = 0;
   pid_t owner_ = 0;
+  pid_t etcd_ = 0;
 };
 
 }  // namespace ragfs::engine_test

@@ -5,10 +5,8 @@
 
 #include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
-#include "tests/plugins/engine_packages.h"
 #include "tests/plugins/mooncake_cluster.h"
 #include "tests/plugins/real_engine_checks.h"
-#include "tests/plugins/yuanrong_worker.h"
 
 namespace ragfs::engine_test {
 namespace {
@@ -42,14 +40,11 @@ TEST(Mooncake, BypassesCacheUntilEngineStarts) {
                          [&] { cluster.start(); });
 }
 
-// All other tests use peer-to-peer metadata. The master serves the HTTP variant, and an openYuanrong worker provides an
-// etcd-compatible server.
-TEST(Mooncake, SupportsHttpAndEtcdMetadata_NOTSAN) {
-  if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << "no etcd server: " << why;
-  const MooncakeCluster cluster;
-  const YuanrongWorker worker({.runner = cluster.inside({})});
-  for (const std::string& server :
-       {std::string("http://127.0.0.1:8080/metadata"), "etcd://" + worker.metadata_address()}) {
+// All other tests use peer-to-peer metadata. The master serves the HTTP variant.
+TEST(Mooncake, SupportsHttpAndEtcdMetadata) {
+  MooncakeCluster cluster;
+  cluster.add_etcd();
+  for (const std::string server : {"http://127.0.0.1:8080/metadata", "etcd://127.0.0.1:2379"}) {
     engine::EngineConfig config = cluster.config();
     config.options.push_back("metadata_server=" + server);  // overrides the earlier value
     const auto provider = connected_provider(std::move(config));

@@ -65,7 +65,9 @@ def test_new_host_leaves_the_disk_to_one_that_is_still_running(tmp_path, monkeyp
 def test_failed_calls_name_the_version_of_the_master():
     """The client is a stand-in with the replies that it gets from the master 0.3.12."""
     client = types.SimpleNamespace(get_hostname=str, batch_is_exist=lambda keys: [-900] * len(keys))
-    with pytest.raises(mooncake_network.Unreachable, match=r"its version may be the cause.* 0\.3\.13 and 0\.3\.14"):
+    with pytest.raises(
+        mooncake_network.Unreachable, match=r"its version may be the cause.* the master 0\.3\.13 or 0\.3\.14"
+    ):
         mooncake_network.NodeProbe(client, types.SimpleNamespace(), "nothing").check()
 
 

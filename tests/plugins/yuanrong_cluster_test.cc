@@ -56,8 +56,7 @@ using YuanrongClusterCoherence = YuanrongCluster;
 
 // The provider switches to the other worker, which holds some of the objects.
 TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled_FULL_NOTSAN) {
-  YuanrongSection section;
-  section.port = second_->port();
+  YuanrongSection section = second_->section();
   section.other_workers = {first_->address()};
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;

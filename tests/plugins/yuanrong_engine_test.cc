@@ -29,10 +29,13 @@ using CaseC08 = Yuanrong;
 using CaseC11 = Yuanrong;
 using CaseC13 = Yuanrong;
 
-TEST_F(Yuanrong, NeverReturnsTornValues_NOTSAN) {
+// These checks share a cluster, because it takes seven seconds to start.
+TEST_F(Yuanrong, StoresWholeValuesLargeBatchesAndLongKeys_NOTSAN) {
   const YuanrongWorker worker;
   const engine::EngineConfig config = worker.config();
   expect_no_torn_reads(*open(config), *open(config));
+  expect_large_batches(*open(worker.config()));
+  expect_long_keys(worker.config());
 }
 
 TEST_F(Yuanrong, SuspendedWorkerCausesBoundedDelay_NOTSAN) {
@@ -40,29 +43,21 @@ TEST_F(Yuanrong, SuspendedWorkerCausesBoundedDelay_NOTSAN) {
   expect_bounded_delay(open(worker.config()), [&] { worker.pause(); });
 }
 
-TEST_F(Yuanrong, DeadWorkerCausesBoundedDelay_NOTSAN) {
+TEST_F(Yuanrong, DeadWorkerCausesBoundedDelay_FULL_NOTSAN) {
   YuanrongWorker worker;
   expect_bounded_delay(open(worker.config()), [&] { worker.kill(); });
-}
-
-TEST_F(Yuanrong, LargeBatchesAreSplit_NOTSAN) {
-  const YuanrongWorker worker;
-  expect_large_batches(*open(worker.config()));
 }
 
 TEST_F(Yuanrong, BypassesCacheUntilEngineStarts_NOTSAN) {
   YuanrongWorker worker;
   worker.kill();
-  expect_late_connection("yuanrong", fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port()),
+  expect_late_connection("yuanrong",
+                         fmt::format("yuanrong: {{port: {}, sdk_dir: '{}', connect_timeout_ms: 500}}", worker.port(),
+                                     worker.section().sdk_dir),
                          [&] { worker.start(); });
 }
 
-TEST_F(Yuanrong, AcceptsKeysOf255Characters_NOTSAN) {
-  const YuanrongWorker worker;
-  expect_long_keys(worker.config());
-}
-
-TEST_F(Yuanrong, ConnectsWhenWorkerStarts_NOTSAN) {
+TEST_F(Yuanrong, ConnectsWhenWorkerStarts_FULL_NOTSAN) {
   YuanrongWorker worker;
   worker.kill();
   engine::EngineConfig config = worker.config();
@@ -77,7 +72,7 @@ TEST_F(Yuanrong, ConnectsWhenWorkerStarts_NOTSAN) {
 
 TEST_F(Yuanrong, FindsWorkerByServiceDiscovery_NOTSAN) {
   const YuanrongWorker worker;
-  YuanrongSection section;
+  YuanrongSection section = worker.section();
   section.port = 1;  // unused port
   section.etcd_address = worker.metadata_address();
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
@@ -89,8 +84,7 @@ TEST_F(Yuanrong, FindsWorkerByServiceDiscovery_NOTSAN) {
 TEST_F(Yuanrong, RequiresCorrectSecretKey_NOTSAN) {
   const YuanrongWorker worker({.flags = {"--system_access_key=ragfs", "--system_secret_key=right-secret"}});
   const auto put_result = [&](const std::string& secret) {
-    YuanrongSection section;
-    section.port = worker.port();
+    YuanrongSection section = worker.section();
     section.access_key = "ragfs";
     engine::EngineConfig config = yuanrong_engine(section, {.token = "", .secret_key = secret}).value();
     config.start_wait_ms = 20'000;
@@ -107,8 +101,7 @@ TEST_F(Yuanrong, RequiresCorrectSecretKey_NOTSAN) {
 TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead_NOTSAN) {
   YuanrongWorker first;
   const YuanrongWorker second;
-  YuanrongSection section;
-  section.port = first.port();
+  YuanrongSection section = first.section();
   section.other_workers = {second.address()};
   first.kill();
   engine::EngineConfig config = yuanrong_engine(section, {}).value();

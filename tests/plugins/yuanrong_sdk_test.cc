@@ -12,12 +12,13 @@
 namespace ragfs::engine_test {
 namespace {
 
-// All codes of the SDK 0.8.1.
+// All codes of the SDKs 0.8.1 and 0.10.1.
 const std::map<int32_t, std::vector<uint32_t>> kYuanrongCodes = {
     {RAGFS_ENGINE_OK, {0}},
     {RAGFS_ENGINE_MISS, {3, 26, 2005}},
     {RAGFS_ENGINE_UNAVAILABLE,
-     {8, 9, 11, 14, 16, 19, 21, 22, 23, 27, 28, 29, 30, 31, 32, 1000, 1002, 1004, 1005, 1006, 1007, 1008, 1009, 2006}},
+     {8,    9,    11,   14,   16,   19,   21,   22,   23, 27, 28, 29,   30,   31,   32,   1000,
+      1002, 1004, 1005, 1006, 1007, 1008, 1009, 2006, 37, 38, 39, 1011, 1012, 2007, 2008, 2009}},
     {RAGFS_ENGINE_TIMEOUT, {24, 25, 1001, 1010, 5002}},
     {RAGFS_ENGINE_INVALID_ARGUMENT, {2, 12, 17}},
     {RAGFS_ENGINE_INVALID_DATA, {20}},
@@ -38,14 +39,16 @@ TEST(YuanrongSdk, MapsEveryErrorCode) {
 
 TEST(YuanrongSdk, WarnsAboutOtherVersions) {
   EXPECT_EQ(yuanrong::version_warning("0.8.1", "0.8.1"), "");
+  EXPECT_EQ(yuanrong::version_warning("0.10.1", "0.10.1"), "");
   EXPECT_EQ(yuanrong::version_warning("0.8.1", ""), "") << "unknown run-time version";
-  EXPECT_EQ(yuanrong::version_warning("0.9.0", "0.9.0"), "openYuanrong's SDK is 0.9.0; only 0.8.1 has been tested");
+  EXPECT_EQ(yuanrong::version_warning("0.9.0", "0.9.0"),
+            "openYuanrong's SDK is 0.9.0; only 0.8.1 and 0.10.1 have been tested");
   EXPECT_EQ(yuanrong::version_warning("0.8.1", "0.9.0"),
             "openYuanrong's SDK is 0.9.0, but the plugin was built for 0.8.1; rebuild the plugin");
 }
 
 TEST(YuanrongSdk, ReadsVersionFileNextToLibrary) {
-  EXPECT_EQ(yuanrong::version_of(engine_packages() + "/yr/datasystem/lib/libdatasystem.so"), "0.8.1");
+  EXPECT_EQ(yuanrong::version_of(engine_packages() + "/yr/datasystem/lib/libdatasystem.so"), "0.10.1");
   const redis_test::TempDir dir;
   EXPECT_EQ(yuanrong::version_of(dir / "lib/libdatasystem.so"), "");
 }

@@ -107,6 +107,8 @@ def test_module_and_program_of_the_wheel_use_both_engines(tmp_path):
             agfs["mounts"] = [{"path": "/", "type": "memfs"}]
             write_config(config, agfs_config(**agfs))
             assert "stored and read back" in run([programs / "ragfs", "--config", config, "doctor"])
+    plugins = {file.name for file in programs.parent.glob("lib/*/site-packages/ragfs/libragfs_engine_yuanrong*")}
+    assert plugins == {"libragfs_engine_yuanrong-0.8.1.so", "libragfs_engine_yuanrong-0.10.1.so"}
 
 
 def libraries_of(module: Path) -> list[Path]:

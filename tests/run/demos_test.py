@@ -45,6 +45,8 @@ def test_demo(name, variables):
     output = run([ROOT / "run", "--demo", name], env=variables)
     print(output)
     assert "its own network namespace" in output and "All results were correct" in output
+    pages = re.findall(r"docs/\S+\.md", output)
+    assert pages and [page for page in pages if not (ROOT / page).exists()] == []
     if name == "openviking":
         counts = re.findall(r"(\d+) S3 requests .* (\d+) S3 requests", output)
         assert len(counts) == 4 and all(int(ours) < int(upstream) / 2 for upstream, ours in counts)

@@ -19,7 +19,13 @@ from harness.loop_disk import LoopDisk
 from openviking_demo import show_openviking
 
 LIMIT_S = 165  # leaves time to clean up within three minutes
-GUIDES = {"openviking": "production", "fence": "disk-cache"}  # the other demos have the names of their guides
+GUIDES = {
+    "fence": "docs/guides/disk-cache.md",
+    "mooncake": "docs/guides/engines.md",
+    "openviking": "docs/guides/production.md",
+    "redis": "docs/guides/redis.md",
+    "yuanrong": "docs/guides/engines.md",
+}
 FILES = 50
 MASTER_CLIENT_TTL_S = 10  # the default of mooncake_master
 MAX_FROM_BACKEND = 0.1  # on a busy machine, a few reads do not wait for the provider
@@ -212,8 +218,7 @@ def main() -> None:
             sys.exit(f"demo: {failure}")
         finally:
             signal.alarm(0)
-    guide = GUIDES.get(name, name)
-    print(f"\nAll results were correct ({time.monotonic() - start_s:.0f} s). To set this up: docs/guides/{guide}.md")
+    print(f"\nAll results were correct ({time.monotonic() - start_s:.0f} s). To set this up: {GUIDES[name]}")
 
 
 if __name__ == "__main__":

@@ -2,9 +2,12 @@
 
 #include <dlfcn.h>
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
+#include <set>
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/prefetch/state_dir.h"
@@ -56,10 +59,10 @@ std::unexpected<Error> missing_engine_file(
 }
 
 // Sets `plugin`, `in_process` and `command` for the engine `config.name`. `environment` holds the host's NAME=VALUE
-// variables, which env(1) sets. Errors: config.
+// variables, which env(1) sets. `suffix` selects the plugin for one version of the SDK. Errors: config.
 Result<void> use_plugin(engine::EngineConfig& config, std::string_view build_option, const std::string& isolation,
-                        const std::vector<std::string>& environment) {
-  const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
+                        const std::vector<std::string>& environment, std::string_view suffix = "") {
+  const std::string file = fmt::format("libragfs_engine_{}{}.so", config.name, suffix);
   config.plugin = find_installed_file(file);
   const std::string host = find_installed_file("ragfs-engine-host");
   config.in_process = isolation == "in_process";
@@ -101,33 +104,60 @@ std::vector<std::string> with_library_directory(std::vector<std::string> environ
   return environment;
 }
 
-// Like use_plugin(), and lets the host find the SDK. Errors: config.
+// Returns the SDK versions for which `directory` has a file libragfs_engine_yuanrong-VERSION.so.
+std::set<std::string> yuanrong_plugin_versions(const std::filesystem::path& directory) {
+  constexpr std::string_view kPrefix = "libragfs_engine_yuanrong-";
+  std::set<std::string> versions;
+  std::error_code error;
+  for (std::filesystem::directory_iterator file(directory, error), end; file != end; file.increment(error)) {
+    const std::string name = file->path().stem();
+    if (name.starts_with(kPrefix) && file->path().extension() == ".so") versions.insert(name.substr(kPrefix.size()));
+  }
+  return versions;
+}
+
+// Like use_plugin(), and lets the host find the SDK. Each version of the SDK has its own ABI, and therefore needs its
+// own plugin. Errors: config.
 Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSection& section) {
   constexpr std::string_view kOption = "RAGFS_WITH_YUANRONG";
-  RAGFS_RETURN_IF_ERROR(use_plugin(config, kOption, section.isolation, section.environment));
-  const std::filesystem::path plugins = std::filesystem::path(config.plugin).parent_path();
-  // A build from source has a copy in the plugin's RPATH, which the dynamic linker prefers to any other.
-  if (const auto copy = find_yuanrong_libraries(plugins / "yuanrong"); !copy.empty()) {
+  const std::filesystem::path plugins = std::filesystem::path(find_installed_file("ragfs-engine-host")).parent_path();
+  const std::set<std::string> versions = yuanrong_plugin_versions(plugins);
+  if (versions.empty()) RAGFS_RETURN_IF_ERROR(use_plugin(config, kOption, section.isolation, section.environment));
+  // A build from source has a copy of the SDK in the RPATH of the plugin without a version in its name.
+  const std::filesystem::path own = std::filesystem::path(find_installed_file("libragfs_engine_yuanrong.so"));
+  if (const auto copy = find_yuanrong_libraries(own.parent_path() / "yuanrong"); !own.empty() && !copy.empty()) {
     std::error_code error;
-    if (section.sdk_dir.empty()) return {};
-    if (std::filesystem::equivalent(copy, find_yuanrong_libraries(section.sdk_dir), error)) return {};
-    return fail(
-        ErrorCode::config,
-        fmt::format("yuanrong.sdk_dir: this installation always uses the SDK in {}; remove the key", copy.string()));
+    if (section.sdk_dir.empty() || std::filesystem::equivalent(copy, find_yuanrong_libraries(section.sdk_dir), error)) {
+      return use_plugin(config, kOption, section.isolation, section.environment);
+    }
+    if (versions.empty()) {
+      return fail(
+          ErrorCode::config,
+          fmt::format("yuanrong.sdk_dir: this installation always uses the SDK in {}; remove the key", copy.string()));
+    }
   }
-  if (config.in_process) {
+  if (section.isolation == "in_process") {
     return fail(ErrorCode::config, "yuanrong.isolation: in_process needs a build from source; use `process`");
   }
   const std::string place = section.sdk_dir.empty() ? plugins.parent_path().string() : section.sdk_dir;
   const std::filesystem::path libraries = find_yuanrong_libraries(place);
   if (libraries.empty()) {
     return fail(ErrorCode::config,
-                fmt::format("openYuanrong's SDK is not in {}; pip install openyuanrong-datasystem==0.8.1 there, or set "
-                            "yuanrong.sdk_dir to an environment that has it",
+                fmt::format("openYuanrong's SDK is not in {}; pip install openyuanrong-datasystem there, in the "
+                            "version of the workers, or set yuanrong.sdk_dir to an environment that has it",
                             place));
   }
-  return use_plugin(config, kOption, section.isolation,
-                    with_library_directory(section.environment, libraries.string()));
+  std::string version;
+  std::ifstream(libraries.parent_path() / "VERSION") >> version;
+  if (!versions.contains(version)) {
+    return fail(
+        ErrorCode::config,
+        fmt::format("openYuanrong's SDK in {} has the version \"{}\", but RAGFS was built for [{}]; install one "
+                    "of these, or rebuild RAGFS with YUANRONG_HOME={}",
+                    place, version, fmt::join(versions, ", "), libraries.parent_path().string()));
+  }
+  return use_plugin(config, kOption, section.isolation, with_library_directory(section.environment, libraries.string()),
+                    "-" + version);
 }
 
 void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
@@ -161,7 +191,6 @@ Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, con
   // The provider reports `assumed` as its abilities if the engine is unreachable at startup. A host that connects later
   // is rejected if it offers less, so these values must not exceed those that yuanrong_engine.cc reports.
   config.assumed.native_ttl = true;
-  config.assumed.atomic_put = 8;  // the SDK's limit of keys per transaction (kMaxTransactionKeys in the plugin)
   return config;
 }
 

@@ -143,7 +143,7 @@ constexpr ProviderDescriptor kYuanrongDescriptor{
     .settings = provider_settings("yuanrong"),
     .open = open_yuanrong,
     .check_available = check_yuanrong_files,
-    .failure_hint = "check that the worker at yuanrong.host, the other workers and etcd are running",
+    .failure_hint = "check that the worker at yuanrong.host, the other workers and their coordinator are running",
     .is_engine = true,
 };
 
