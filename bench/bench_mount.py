@@ -86,6 +86,9 @@ class Benchmark:
         (work / "large/file").write_bytes(os.urandom(large_bytes))
         for prefix in ("small", "large", "empty"):
             bucket.upload(work / prefix, prefix)
+        # A mount with another endpoint counts as another host of the same tree, and must revalidate each hit.
+        for prefix in ("small", "large"):
+            bucket.clone(prefix, f"{prefix}-checked")
 
     @contextlib.contextmanager
     def _mounted(self, name: str, prefix: str):
@@ -135,7 +138,7 @@ class Benchmark:
         with contextlib.ExitStack() as stack:
             mounts = {}
             for name in sorted(names, key=lambda name: (name != "s3fs", random.random())):
-                mounts[name] = stack.enter_context(self._mounted(name, prefix))
+                mounts[name] = stack.enter_context(self._mounted(name, prefix + "-checked" * (name == "checked")))
                 # s3fs keeps no contents. Its passes are slow enough to outlast rclone's cache, so it has one, first.
                 for row, action in {**cold, **(warm if name == "s3fs" else {})}.items():
                     self._measure(row, name, mounts[name], action)

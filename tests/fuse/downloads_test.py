@@ -182,6 +182,21 @@ def test_each_open_checks_its_file_once_with_default_settings(minio, s3, s3_root
             assert (m / name).read_text() == "n" * size
 
 
+def test_warm_requests_with_default_settings(minio, s3, s3_root, mount):
+    names = [f"d{number % 2}/f{number}" for number in range(8)]
+    put_objects(minio, {f"prefix/{name}": "text" for name in names})
+    m = mount(s3_root, env=s3.env)
+
+    def second_run_of(command: list) -> list[tuple[str, str]]:
+        for _ in range(2):
+            s3.requests.clear()
+            run(command)
+        return [(method, path) for method, path, _ in s3.requests if ".ragfs-s3-" not in path]
+
+    assert second_run_of(["find", m.path, "-size", "+0"]) == []
+    assert second_run_of(["cat", *(m / name for name in names)]) == [("GET", f"/tree/prefix/{name}") for name in names]
+
+
 def test_a_file_in_a_new_directory_is_found_with_default_settings(minio, s3, s3_root, mount):
     m = mount(s3_root, env=s3.env)
     (m / "first").write_text("creates the epoch")
