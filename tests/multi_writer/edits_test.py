@@ -157,7 +157,7 @@ def test_a_check_is_one_request_and_upstream_needs_no_fewer(watched):
         "unchanged": ["GET 304"],
         "changed": ["GET 200"],
         "uploaded again": ["GET 304"],
-        "removed": ["GET 404", "LIST 200"],
+        "removed": ["GET 404"],
         "missing": ["GET 404"],
         "created": ["GET 200"],
     }

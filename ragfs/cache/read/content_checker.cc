@@ -107,6 +107,8 @@ Result<FileContent> ContentChecker::load_if_changed(const Context& ctx, const Ca
   };
   ReadRange request = range;
   if (!is_racy(cached) || has_content_of(cached.version)) request.cached_version = cached.version;
+  // A removed file counts as missing without a search for a directory of its name. That absence is not cached.
+  request.is_not_directory = true;
   const ReadStart start = fills_.begin_fill(target, ctx.deadline);
   Result<FileContent> content = ranges_.load(ctx, target, request);
 
