@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 IGNORE_FILE = ".ovgitignore"
 # The locks, markers and old temporary files of our backends (docs/internals/formats.md). The lender does not know them.
+# The extension's _is_internal() is wider: it also matches a user's file such as `.ragfs-s3-notes`, which must be kept.
 _OWN_NAME = re.compile(
     r"(^|/)\.ragfs-(tmp-[0-9a-f]{8}-[0-9a-f]{8}-[0-9a-f]{16}"
     r"|s3-(directory|epoch|takeover|move-[0-9a-f]{16}|probe-[0-9a-f-]{36}[^/]*))(/|$)"

@@ -45,6 +45,10 @@ class Repository:
         """The directory for temporary copies of the account's files."""
         return Path(tempfile.gettempdir())
 
+    def is_missing(self) -> bool:
+        """Whether locked() would create the repository's directory."""
+        return False
+
     def prepare_read(self) -> None:
         """Raises an error if the lender would misread the repository."""
 
@@ -75,6 +79,9 @@ class LocalRepository(Repository):
 
     def staging_parent(self) -> Path:
         return self._path
+
+    def is_missing(self) -> bool:
+        return not self._path.exists()
 
     def prepare_read(self) -> None:
         self._refuse_packs()

@@ -93,7 +93,7 @@ class Snapshots:
         repository = LocalRepository(base_dir / account, self._is_durable) if base_dir else Repository()
         if name == "git_restore":
             return self._restore(client, repository, arguments)
-        if name in _READERS or (name == "git_delete" and arguments.get("dry_run")):
+        if name in _READERS or (name == "git_delete" and (arguments.get("dry_run") or repository.is_missing())):
             repository.prepare_read()
             return history.call(name, **arguments)
         if name in ("git_gc", "git_remove_account"):
@@ -131,6 +131,8 @@ class Snapshots:
             del plan["has_changes"]
             return plan
         self._check_bucket(client, arguments["account"])
+        if repository.is_missing():
+            plan_restore(self._history(), arguments)  # fails before the lock creates a directory
         with repository.locked():
             plan = plan_restore(self._history(), arguments)  # also checks the arguments
             files = self._files(client, arguments["account"], arguments.get("ctx"))

@@ -47,6 +47,11 @@ def test_on_a_disk(name, tmp_path):
     scenario(name, tmp_path)
 
 
+def test_a_restore_runs_no_write_hook(tmp_path, monkeypatch):
+    monkeypatch.setenv("RAGFS_TEST_BORROW", "hooks")
+    scenario("a_restore_runs_no_write_hook", tmp_path)
+
+
 def test_keys_that_only_ragfs_knows(tmp_path):
     config = agfs_config(encryption={"root_key_file": str(tmp_path / "keys")})
     scenario("keys_that_only_ragfs_knows", tmp_path, config=config)

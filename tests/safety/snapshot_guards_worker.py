@@ -1,5 +1,6 @@
 """Scenarios of snapshot_guards_test.py. Arguments: the name of a function, a directory, and its arguments as JSON."""
 
+import contextlib
 import errno
 import fcntl
 import itertools
@@ -325,6 +326,20 @@ def later_methods_reach_the_lender():
     assert client.git_gc(account="acme")["scanned"] > 0 and stored(client) == {"d/f": b"22"}
     client.git_remove_account(account="acme")
     assert not REPOSITORY.exists()
+    with contextlib.suppress(Exception):
+        client.git_delete(account="acme", commit_ids=[second])
+    assert not REPOSITORY.exists()
+
+
+def a_restore_runs_no_write_hook():
+    """Upstream checks only the calls of write(), so a snapshot may hold a file that a hook would reject."""
+    client, checked = local_client(), []
+    assert failure(lambda: client.git_restore(**AUTHOR, source_commit="main")) and not REPOSITORY.exists()
+    first = snapshot(client, {"d/f": b"1"})
+    client._routes.services.run_hooks = lambda _name, path, _data: checked.append(path)
+    snapshot(client, {"d/f": b"22"})
+    client.git_restore(**AUTHOR, source_commit=first)
+    assert read(client, "d/f") == b"1" and checked == ["/local/acme/d/f"]
 
 
 globals()[sys.argv[1]](*json.loads(sys.argv[3]))
