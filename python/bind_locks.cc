@@ -244,7 +244,8 @@ void abandon_handoff(BoundClient& self, py::handle /*ctx*/, py::handle handoff) 
   const std::optional<std::string> owner = field_of(dict, "owner_id");
   if (!owner) throw_error({"ValueError", "handoff_ref.owner_id required"});
   if (field_of(dict, "lease_ref") != holder) throw_error({"ValueError", "handoff holder_id must match lease_ref"});
-  lock_value_or_throw(without_gil([&] { return self.lock_manager().abandon(*holder, *owner); }));
+  lock_value_or_throw(
+      openviking::as_module_release(without_gil([&] { return self.lock_manager().abandon(*holder, *owner); })));
 }
 
 const char* refresh(BoundClient& self, py::handle /*ctx*/, py::handle owned) {
@@ -287,8 +288,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(
-            without_gil([&] { return self.lock_manager().release(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(openviking::as_module_release(
+            without_gil([&] { return self.lock_manager().release(lease.lease_ref, lease.ownership_ref); })));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -296,8 +297,8 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value_or_throw(without_gil(
-            [&] { return self.lock_manager().release_selected(lease.lease_ref, lease.ownership_ref, paths); }));
+        lock_value_or_throw(openviking::as_module_release(without_gil(
+            [&] { return self.lock_manager().release_selected(lease.lease_ref, lease.ownership_ref, paths); })));
       },
       arg("ctx"), arg("owned_lease_ref"), arg("lock_paths"));
   type.def("pathlock_to_handoff", to_handoff, arg("ctx"), arg("owned_lease_ref"));

@@ -399,6 +399,16 @@ class BoundTree {
              [&] { return is_move ? index.check_move(context(), from, to) : index.check_copy(context(), from, to); });
   }
 
+  // The check of a copy between `name` and a path of the host.
+  void check_transfer(const py::str& name, const std::string& host_path, bool is_import, uint8_t accepted_risk) {
+    const Path path = tree_path_of(name);
+    const IndexGuard index = guard(accepted_risk);
+    blocking(name, [&] {
+      return is_import ? index.check_import(context(), host_path, path)
+                       : index.check_export(context(), path, host_path);
+    });
+  }
+
   void copy(const py::str& source, const py::str& target) {
     const Path from = tree_path_of(source);
     const Path to = tree_path_of(target);
@@ -545,6 +555,8 @@ void bind_tree(py::module_& module) {
       .def("remove_many", &BoundTree::remove_many, arg("paths"), arg("accepted_risk"))
       .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
       .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))
+      .def("check_transfer", &BoundTree::check_transfer, arg("path"), arg("host_path"), arg("is_import"),
+           arg("accepted_risk"))
       .def("copy", &BoundTree::copy, arg("source"), arg("target"))
       .def("rename", &BoundTree::rename, arg("source"), arg("target"));
 }

@@ -9,6 +9,7 @@
 #include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/manager/lock_directories.h"
 #include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/unreleased_lock.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -19,6 +20,12 @@ ClientError with_conflicting_owner(ClientError error, std::string owner) {
 }
 
 }  // namespace
+
+Result<void> as_module_release(Result<void> released) {
+  if (released || !is_unreleased_lock(released.error())) return released;
+  if (released.error().flags.may_apply_late) return {};
+  return fail(ErrorCode::internal, "lock release error: " + released.error().message);
+}
 
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms) {
   constexpr int64_t kMinSummaryTimeoutMs = 1'000;

@@ -15,6 +15,7 @@
 #include <string_view>
 #include <vector>
 
+#include "openviking/client/client_error.h"
 #include "openviking/client/path_resolver.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/instance.h"
@@ -27,6 +28,19 @@ namespace ragfs::openviking {
 // removals in one directory would then refuse each other, although each needs that lock only briefly. A lock set that
 // has only exact locks of `.abstract.md` and `.overview.md` therefore waits for at least 1 s.
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms);
+
+// Returns the result of a release as the module reports it. As in upstream, a lock file that stays is an internal
+// error. The exception is a lost DELETE that the object store does not allow us to repeat. Upstream repeats it and
+// succeeds, and after an error, OpenViking's client would send a message again that is already stored.
+Result<void> as_module_release(Result<void> released);
+
+// Releases the automatic lock of a mutation. As in upstream, the mutation's own error takes precedence.
+template <typename T>
+ClientResult<T> finish_mutation(LockManager::Hold& guard, ClientResult<T> result) {
+  const Result<void> released = with_effect(Effect::complete, as_module_release(guard.release()));
+  if (released || !result) return result;
+  return std::unexpected(to_lock_error(released.error()));
+}
 
 class ClientLocks {
  public:

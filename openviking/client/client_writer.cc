@@ -65,7 +65,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   auto written = with_parents(ctx, location, [&] {
     return location.mount.file_system->write(guard.bound(ctx), location.in_mount(), data, 0, WriteFlag::create);
   });
-  if (written) return data.size();
+  if (written) return finish_mutation<uint64_t>(guard, data.size());
   // Upstream accepts the acknowledgement of an unknown message, and OpenViking may repeat one.
   if (location.plugin() == "queuefs" && written.error().code == ErrorCode::invalid_argument) return data.size();
   // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
@@ -96,17 +96,15 @@ ClientResult<uint64_t> ClientWriter::append(const Context& ctx, std::string_view
                          locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::write, /*make_parents=*/false));
   RAGFS_RETURN_IF_ERROR(to_client_result(fs.write(guard.bound(ctx), location.in_mount(), data, 0, WriteFlag::append),
                                          location, ClientOp::write));
-  return data.size();
+  return finish_mutation<uint64_t>(guard, data.size());
 }
 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::create, location));
   RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create));
-  return to_client_result(
-      with_parents(ctx, location,
-                   [&] { return location.mount.file_system->create(guard.bound(ctx), location.in_mount()); }),
-      location, ClientOp::create);
+  const auto create = [&] { return location.mount.file_system->create(guard.bound(ctx), location.in_mount()); };
+  return finish_mutation(guard, to_client_result(with_parents(ctx, location, create), location, ClientOp::create));
 }
 
 ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& location) {
@@ -115,8 +113,8 @@ ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const Resolv
   }
   RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, /*tree=*/false}}));
   FileSystem& fs = *location.mount.file_system;
-  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(guard.bound(ctx), location.in_mount()); }),
-                          location, ClientOp::touch);
+  const auto touch = [&] { return fs.touch(guard.bound(ctx), location.in_mount()); };
+  return finish_mutation(guard, to_client_result(with_parents(ctx, location, touch), location, ClientOp::touch));
 }
 
 // As in upstream, a directory is reported as "is a directory", and a file that cannot be created as "not found".
@@ -177,7 +175,7 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
   Result<void> removed = path_locks_.remove(table_, guard.bound(ctx), location.path, recursive);
   // Upstream names the path as the caller wrote it.
   if (!removed && is_missing(removed.error()) && !is_control) return not_found_error(path);
-  return to_client_result(std::move(removed), location, op);
+  return finish_mutation(guard, to_client_result(std::move(removed), location, op));
 }
 
 ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view from, std::string_view to) {
@@ -207,11 +205,16 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
       return fail_with("AGFSAlreadyExistsError", fmt::format("already exists: {}", target.in_mount().text()));
     }
   }
+  return finish_mutation(guard, rename_locked(ctx, guard, source, target, source_info.has_value()));
+}
+
+ClientResult<void> ClientWriter::rename_locked(const Context& ctx, LockManager::Hold& guard, const ResolvedPath& source,
+                                               const ResolvedPath& target, bool has_source) {
   // Lock files move with their directory. `removal` keeps their locks valid, and renamed_to() deletes the moved files.
   RAGFS_ASSIGN_OR_RETURN(auto removal,
                          to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename));
   auto result = table_.rename(guard.bound(ctx), source.path, target.path);
-  if (!result && is_missing(result.error()) && source_info && creates_parents(ctx, target)) {
+  if (!result && is_missing(result.error()) && has_source && creates_parents(ctx, target)) {
     auto created = create_missing_parents(table_, ctx, target.path);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
     result = table_.rename(guard.bound(ctx), source.path, target.path);
@@ -240,7 +243,7 @@ ClientResult<ClientWriter::Copy> ClientWriter::copy_within_mount(const Context& 
   }
   RAGFS_RETURN_IF_ERROR(guard);
   auto copied = table_.copy(guard->bound(ctx), source.path, target.path);
-  if (copied) return Copy::done;
+  if (copied) return finish_mutation<Copy>(*guard, Copy::done);
   // On localfs, upstream raises AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for
   // a target directory.
   const bool is_source_error = info && info->is_dir();
@@ -285,7 +288,7 @@ ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context
     }
     out.push_back(std::move(part));
   }
-  return out;
+  return finish_mutation<std::vector<WrittenPart>>(guard, std::move(out));
 }
 
 }  // namespace ragfs::openviking

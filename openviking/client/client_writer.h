@@ -48,6 +48,8 @@ class ClientWriter {
   // Runs `operation`. If a parent is missing, creates it and runs `operation` again.
   template <typename Operation>
   auto with_parents(const Context& ctx, const ResolvedPath& location, const Operation& operation);
+  ClientResult<void> rename_locked(const Context& ctx, LockManager::Hold& guard, const ResolvedPath& source,
+                                   const ResolvedPath& target, bool has_source);
   ClientResult<void> lock_and_touch(const Context& ctx, const ResolvedPath& location);
 
   MountTable& table_;

@@ -12,7 +12,7 @@ from collections.abc import Set
 from typing import TYPE_CHECKING
 
 from ragfs_fsspec import _bulk, _names, _privacy
-from ragfs_fsspec._bulk import Names
+from ragfs_fsspec._bulk import Name, Names
 from ragfs_fsspec._files import BLOCK_BYTES, MAX_READ_BYTES, Reader, Writer
 
 if TYPE_CHECKING:
@@ -33,6 +33,11 @@ def copy_one(fs: "RagfsFileSystem", source: str, target: str, ignored: Set[str] 
         if not fs._checked().isdir(source):
             raise OSError(errno.EISDIR, os.strerror(errno.EISDIR), target) from None
         make_directory(fs, target, mask)
+
+
+def check_put(fs: "RagfsFileSystem", lpath: Name, rpath: Name) -> None:
+    """The local file may be in OpenViking's storage too, and the upload is then a copy within it."""
+    fs._tree.check_transfer(fs._strip_protocol(rpath), os.fsencode(lpath), True, fs._accepted_risk)
 
 
 def make_directory(fs: "RagfsFileSystem", path: str, mask: int) -> None:

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 def get_file(fs: "RagfsFileSystem", path: str, lpath: Name, callback: Callback, outfile: BinaryIO | None) -> None:
     place = _privacy.place_of(fs._tree, path)
+    if outfile is None and place.host_path:
+        fs._tree.check_transfer(path, os.fsencode(local_path(lpath)), False, fs._accepted_risk)
     mask = _privacy.mask_for_get(place)
     try:
         source = Reader(fs, fs._tree, path, BLOCK_BYTES)

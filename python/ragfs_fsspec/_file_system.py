@@ -491,6 +491,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         self, lpath: Name, rpath: Name, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: object
     ) -> None:
         source = os.fspath(lpath)
+        _copies.check_put(self, source, rpath)
         ignored = _privacy.directories_above([source])
         _privacy.protect_new_database(self._tree, [source], ignored)
         self._put(source, self._strip_protocol(rpath), callback, mode, ignored)
@@ -552,6 +553,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
             return [pair for pair in stage if masks[pair]] + _batches.put_small(self._tree, public, copies, callback)
 
         def protect(copies: _batches.Pairs) -> None:
+            for pair in copies:
+                _copies.check_put(self, *pair)
             _privacy.protect_new_database(self._tree, (source for source, _ in copies), ignored)
 
         batch = put_small if self._may_batch(mode) else None

@@ -209,6 +209,7 @@ class CommandLine {
     write->add_option("--offset", write_.offset, "overwrite in place, starting at this byte; the file must exist")
         ->type_name("BYTES");
     write->add_flag("-p,--parents", write_.parents, "create missing parent directories");
+    add_risk_flag(*write, IndexRisk::lost_acls, write_.accepted_risk);
 
     auto* mkdir = add_command(app_, "mkdir", "create directories",
                               "examples:\n  ragfs --root . mkdir /new\n  ragfs --root . mkdir -p /a/b/c",

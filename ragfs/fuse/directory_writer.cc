@@ -82,15 +82,21 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
     if (!info.is_dir()) return refuse(ENOTDIR);
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
   }
-  RAGFS_RETURN_IF_ERROR(tree_.index_guard().check_removal(call_context(), path, /*recursive=*/false));
+  // A program such as `sed -i` must be able to remove its temporary file, which OpenViking has not put into its index.
+  if (const std::optional<Node> node = nodes_.newest(path); !node || !node->file || !node->file->may_be_temporary()) {
+    RAGFS_RETURN_IF_ERROR(tree_.index_guard().check_removal(call_context(), path, /*recursive=*/false));
+  }
   RAGFS_RETURN_IF_ERROR(preserve_open_files(path));
   Result<void> removed = retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
                                               [&] { return tree_.fs().remove(call_context(), path); });
-  if (!removed && is_gone_despite(path, removed.error())) removed = {};
-  if (!removed && (!is_missing(removed) || nodes_.unstored_within(path).empty())) return removed;
+  if (is_missing(removed) && !nodes_.unstored_within(path).empty()) removed = {};
+  if (!removed && !only_left_its_lock(removed)) {
+    if (!is_gone_despite(path, removed.error())) return removed;
+    removed = {};
+  }
   nodes_.unlink(path);
   keep_directory(name.parent, path.view().parent());
-  return {};
+  return removed;
 }
 
 Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
@@ -105,16 +111,16 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   if (moved) moved = preserve_open_files(to);
   if (moved) {
     moved = retry_unless_applied(tree_.retry_deadline(), tree_.traits(from), [&] { return move_stored(from, to); });
-    if (!moved && is_gone_despite(from, moved.error())) moved = {};
+    if (!moved && !only_left_its_lock(moved) && is_gone_despite(from, moved.error())) moved = {};
   }
-  if (!moved) {
+  if (!moved && !only_left_its_lock(moved)) {
     check_open_files(from);
     return moved;
   }
   nodes_.rename(from, to);
   check_open_files(to);
   if (from_name.parent != to_name.parent) keep_directory(from_name.parent, from.view().parent());
-  return {};
+  return moved;
 }
 
 // Learns the versions that a move has given to the files in use at or below `path`. Doing so at once leaves less time
@@ -141,6 +147,7 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
     // the rename, and would move the other writer's file.
     if (failed_with(prepared, ErrorCode::stale_handle)) return fail(ErrorCode::io, prepared.error().message);
     if (prepared) prepared = node.file->expect_change(node.path);
+    if (only_left_its_lock(prepared)) return with_effect(Effect::none, prepared);  // the move has not begun
     if (!prepared) return prepared;
   }
   return {};

@@ -6,6 +6,7 @@
 
 #include "ragfs/error.h"
 #include "ragfs/fs/errno_of.h"
+#include "ragfs/locks/unreleased_lock.h"
 
 namespace ragfs::fuse {
 
@@ -21,6 +22,20 @@ bool failed_with(const Result<T>& result, ErrorCode code) {
 template <typename T>
 bool is_missing(const Result<T>& result) {
   return !result && is_absence(result.error().code);
+}
+
+// Whether a mutation has been applied, and only the removal of its lock file has failed. The mount then proceeds as
+// after a success, but gives the error to the application.
+template <typename T>
+bool only_left_its_lock(const Result<T>& result) {
+  return !result && result.error().effect == Effect::complete && is_unreleased_lock(result.error());
+}
+
+// Whether an upload that has failed with `code` conflicts with the present state of the path, so that no retry can
+// help.
+inline bool is_conflict(ErrorCode code) {
+  return code == ErrorCode::stale_handle || is_absence(code) || code == ErrorCode::already_exists ||
+         code == ErrorCode::is_a_directory || code == ErrorCode::invalid_path;
 }
 
 // Whether a conditional write has failed because the file was missing, had another version, or already existed.

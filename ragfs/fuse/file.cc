@@ -29,13 +29,6 @@ bool may_be_split(uint64_t offset, uint64_t size) {
   return size < page_bytes && (offset + size) % page_bytes == 0;
 }
 
-// Whether an upload that has failed with `code` conflicts with the present state of the path, so that no retry can
-// help.
-bool is_conflict(ErrorCode code) {
-  return code == ErrorCode::stale_handle || is_absence(code) || code == ErrorCode::already_exists ||
-         code == ErrorCode::is_a_directory || code == ErrorCode::invalid_path;
-}
-
 }  // namespace
 
 bool File::Status::matches(const Result<FileInfo>& found) const {
@@ -170,6 +163,7 @@ Result<void> File::open_stored(PathView path, int flags) {
 
 Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
   if (tree_.stores_attributes(path)) pending_.mode = mode & kFileModeBits;
+  temporary_until_ = Deadline::in_ms(kTemporaryMs);
   const bool is_exclusive = (flags & O_EXCL) != 0;
   // If the permission bits forbid other users to read the file, store it empty and set those bits before any data is
   // uploaded, so that the data is never exposed.
@@ -461,8 +455,11 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   if (gap_) return std::unexpected(refuse_incomplete(path, cause));
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
   const FileSystemTraits& traits = tree_.traits(path);
+  Result<void> uploaded;
   if (needs_upload(state_)) {
-    if (Result<void> uploaded = retry_until(deadline, traits, [&] { return upload(path); }); !uploaded) {
+    uploaded = retry_until(deadline, traits, [&] { return upload(path); });
+    const bool is_stored = only_left_its_lock(uploaded) && (state_ != FileState::appended || appender_.is_done());
+    if (!uploaded && !is_stored) {
       on_failed_upload(path, uploaded.error());
       return uploaded;
     }
@@ -474,7 +471,7 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   Result<void> completed = retry_until(deadline, traits, [&] { return store_pending_attributes(path); });
   if (!completed && !is_transient(traits, completed.error())) pending_ = {};
   update_status();
-  return completed;
+  return uploaded ? completed : uploaded;
 }
 
 Error File::refuse_incomplete(PathView path, FlushCause cause) {
@@ -589,12 +586,12 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
     RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_of(source));
     sent.content_hash = hash;
   }
-  if (!written) {
+  if (written || only_left_its_lock(written)) {
+    stored_.on_written(path, written ? written->meta : FileMeta(), sent);
+  } else {
     stored_.expect_upload(sent);
-    return std::unexpected(std::move(written.error()));
   }
-  stored_.on_written(path, written->meta, sent);
-  return {};
+  return written ? Result<void>() : std::unexpected(std::move(written.error()));
 }
 
 }  // namespace ragfs::fuse

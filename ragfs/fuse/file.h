@@ -82,6 +82,8 @@ class File {
   // Whether a program has truncated a stored file that has data, so that the next upload would discard that data.
   bool replaces_stored_data() const { return state_ == FileState::replaced && stored_.info().size > 0; }
   bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
+  // Whether this mount has only just created the file, as a program does with its temporary file.
+  bool may_be_temporary() const { return !temporary_until_.expired(); }
   // Whether this mount knows that the path now leads to another writer's file, or to no file.
   bool has_lost_path() const { return stored_.state() == StoredFile::State::superseded && !claims_path(state_); }
 
@@ -216,6 +218,8 @@ class File {
   Result<void> store_mtime(PathView path, int64_t mtime_ns);
   Result<void> store_pending_attributes(PathView path);
 
+  static constexpr int64_t kTemporaryMs = 60'000;
+
   ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
@@ -230,6 +234,7 @@ class File {
   Appender appender_;
   Descriptors descriptors_;
   Deadline pages_expiry_;
+  Deadline temporary_until_ = Deadline::at_ns(0);
   PendingAttributes pending_;
   // The modification time that programs see. It differs from the stored time while the contents differ from the
   // storage.

@@ -12,6 +12,7 @@
 #include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/locks/automatic_locks.h"
+#include "ragfs/locks/unreleased_lock.h"
 
 namespace ragfs {
 namespace {
@@ -26,6 +27,13 @@ bool is_lock_path_error(const Error& error) {
 FlaggedResult<bool> unlocked_swap_result(Error error) {
   if (error.code == ErrorCode::not_found) return false;
   return std::unexpected(std::move(error));
+}
+
+// A compare-and-swap that has found no match has changed nothing, even if the release of its locks fails.
+FlaggedResult<bool> finish_swap(FlaggedResult<bool> swapped, auto& guard) {
+  const bool is_mismatch = swapped.has_value() && !*swapped;
+  FlaggedResult<bool> result = guard.finish(std::move(swapped));
+  return is_mismatch ? with_effect(Effect::none, std::move(result)) : result;
 }
 
 std::unexpected<Error> fail_without_own_mount(PathView path) {
@@ -56,6 +64,26 @@ PathLockFileSystem::PathLockFileSystem(std::shared_ptr<MountTable> table, std::s
 const ForeignTree* PathLockFileSystem::Guard::tree_of(PathView path) const {
   const auto found = std::ranges::find_if(foreign, [&](const Foreign& held) { return path.is_within(held.tree.root); });
   return found == foreign.end() ? nullptr : &found->tree;
+}
+
+Result<void> PathLockFileSystem::Guard::release() {
+  Result<void> released;
+  for (Foreign& held : foreign) {
+    if (Result<void> one = held.guard.granted.release(); !one) released = std::move(one);
+  }
+  const Result<void> own_released = own.granted.release();
+  return released ? own_released : released;
+}
+
+template <typename R>
+R PathLockFileSystem::Guard::finish(R result) {
+  return with_release(std::move(result), release());
+}
+
+std::vector<Result<WriteResult>> PathLockFileSystem::Guard::finish(std::vector<Result<WriteResult>> results) {
+  const Result<void> released = release();
+  for (Result<WriteResult>& result : results) result = with_release(std::move(result), released);
+  return results;
 }
 
 bool PathLockFileSystem::has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const {
@@ -163,19 +191,19 @@ FlaggedResult<void> PathLockFileSystem::remove_locked(const Context& ctx, Guard&
 
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
-  return inner_->create(guard.bound(ctx), path);
+  return guard.finish(inner_->create(guard.bound(ctx), path));
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path, Purpose::removal));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
-  return remove_locked(ctx, guard, path, /*recursive=*/false, condition);
+  return guard.finish(remove_locked(ctx, guard, path, /*recursive=*/false, condition));
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path,
                                                    const VersionCondition& condition) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{path, PathLockKind::subtree}}, Purpose::removal));
-  return remove_locked(ctx, guard, path, /*recursive=*/true, condition);
+  return guard.finish(remove_locked(ctx, guard, path, /*recursive=*/true, condition));
 }
 
 std::vector<FlaggedResult<void>> PathLockFileSystem::remove_many(const Context& ctx, std::span<const PathView> paths) {
@@ -198,7 +226,7 @@ std::vector<FlaggedResult<void>> PathLockFileSystem::remove_many(const Context& 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag, const WriteOptions& options) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
-  return inner_->write(guard.bound(ctx), path, data, offset, flag, options);
+  return guard.finish(inner_->write(guard.bound(ctx), path, data, offset, flag, options));
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -210,7 +238,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
   Result<Guard> guard = lock(ctx, std::move(requests));
-  if (guard) return inner_->write_many(guard->bound(ctx), items);
+  if (guard) return guard->finish(inner_->write_many(guard->bound(ctx), items));
   // FileSystem::write_many() calls this class's write() for each item, so each item is locked and fails separately.
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
@@ -218,7 +246,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
 Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
                                                    WriteFlag flag, const WriteOptions& options) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
-  return inner_->write_from(guard.bound(ctx), path, source, flag, options);
+  return guard.finish(inner_->write_from(guard.bound(ctx), path, source, flag, options));
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -226,25 +254,25 @@ FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, Pa
                                                           const VersionCondition& condition) {
   Result<Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_write(guard->bound(ctx), path, expected, replacement, condition);
+  return finish_swap(inner_->compare_and_write(guard->bound(ctx), path, expected, replacement, condition), *guard);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
                                                            const VersionCondition& condition) {
   Result<Guard> guard = lock_exact(ctx, path, Purpose::removal);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_remove(guard->bound(ctx), path, expected, condition);
+  return finish_swap(inner_->compare_and_remove(guard->bound(ctx), path, expected, condition), *guard);
 }
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
                                                  const VersionCondition& condition) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
-  return inner_->truncate(guard.bound(ctx), path, size, condition);
+  return guard.finish(inner_->truncate(guard.bound(ctx), path, size, condition));
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock_exact(ctx, path));
-  return inner_->touch(guard.bound(ctx), path);
+  return guard.finish(inner_->touch(guard.bound(ctx), path));
 }
 
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to,
@@ -255,6 +283,11 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{from, kind}, {to, PathLockKind::exact}}));
+  return guard.finish(rename_locked(ctx, guard, from, to, kind, condition));
+}
+
+FlaggedResult<void> PathLockFileSystem::rename_locked(const Context& ctx, Guard& guard, PathView from, PathView to,
+                                                      PathLockKind kind, const VersionCondition& condition) {
   // The rename also moves the lock files inside `from`. While `removal` exists, their locks stay valid but are not
   // renewed, because a renewal could recreate a lock file at its old path.
   const ForeignTree own{.locks = locks_};
@@ -274,7 +307,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
 
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}}));
-  return inner_->replace(guard.bound(ctx), from, to);
+  return guard.finish(inner_->replace(guard.bound(ctx), from, to));
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -290,7 +323,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
     if (!std::ranges::all_of(inner_->stat_many(ctx, sources), is_file)) return FileSystem::copy_many(ctx, items);
   }
   Result<Guard> guard = lock(ctx, std::move(requests), Purpose::copy);
-  if (guard) return inner_->copy_many(guard->bound(ctx), items);
+  if (guard) return guard->finish(inner_->copy_many(guard->bound(ctx), items));
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
   return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
 }
@@ -304,7 +337,7 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
     if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
   RAGFS_ASSIGN_OR_RETURN(Guard guard, lock(ctx, {request}, Purpose::copy));
-  return inner_->copy(guard.bound(ctx), from, to);
+  return guard.finish(inner_->copy(guard.bound(ctx), from, to));
 }
 
 }  // namespace ragfs

@@ -30,8 +30,8 @@ class PathLockFileSystem final : public FileSystemWrapper {
   PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0,
                      std::shared_ptr<ForeignLocks> foreign = nullptr);
 
-  // The following mutations return the errors of the inner file system, and also those of taking or checking their path
-  // locks (PathLocks::hold() and PathLocks::check_covers()).
+  // The following mutations return the errors of the inner file system, and also those of taking, checking or
+  // releasing their path locks (PathLocks::hold(), PathLocks::check_covers() and unreleased_lock.h).
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
@@ -67,6 +67,11 @@ class PathLockFileSystem final : public FileSystemWrapper {
     }
     // Returns the tree of another program in which `path` is locked, or nullptr.
     const ForeignTree* tree_of(PathView path) const;
+    // Releases the locks after a mutation, and returns its result together with their error (unreleased_lock.h).
+    template <typename R>
+    R finish(R result);
+    std::vector<Result<WriteResult>> finish(std::vector<Result<WriteResult>> results);
+    Result<void> release();
 
     PathLocks::Guard own;
     std::vector<Foreign> foreign = {};
@@ -85,6 +90,9 @@ class PathLockFileSystem final : public FileSystemWrapper {
   Result<Guard> lock_with_foreign(const Context& ctx, std::span<const PathLockRequest> requests, Purpose purpose);
   // Removes `path`, which `guard` has locked.
   FlaggedResult<void> remove_locked(const Context& ctx, Guard& guard, PathView path, bool recursive,
+                                    const VersionCondition& condition);
+  // The part of rename() that runs while `guard` holds its locks. `kind` is that of the lock of `from`.
+  FlaggedResult<void> rename_locked(const Context& ctx, Guard& guard, PathView from, PathView to, PathLockKind kind,
                                     const VersionCondition& condition);
   // Whether any of these locks is, or may be, a lock file.
   bool has_lock_file(const Context& ctx, std::span<const PathLockRequest> requests) const;

@@ -154,6 +154,7 @@ def test_the_command_only_reads_if_the_locks_are_in_a_database(provider, tmp_pat
     ):
         refused = ragfs(*config, *command, code=None)
         assert refused.returncode != 0 and f"keeps its path locks in {provider}" in refused.stderr, refused
+        assert "is read-only" not in refused.stderr
     assert read_tree(storage) == before
 
 

@@ -36,5 +36,6 @@ def test_invalidation_of_a_wrong_path(tmp_path):
     invalidate = ("-c", config, "cache", "invalidate")
     with Node(local_tree(tmp_path / "viking")):
         assert "does not exist" not in ragfs(*invalidate, "/local/acme").stderr
-        assert "/local/amce does not exist" in ragfs(*invalidate, "/local/amce").stderr
+        assert "/local/acme/tpyo does not exist" in ragfs(*invalidate, "/local/acme/tpyo").stderr
+        assert "no such account" in ragfs(*invalidate, "/local/amce", code=2).stderr
         assert "/acme is not in any" in ragfs(*invalidate, "/acme", code=1).stderr

@@ -96,6 +96,12 @@ def test_a_mistyped_account_is_neither_created_nor_ignored(ov_conf, tmp_path):
         refused = ragfs(*arguments, "--account", "acne", code=USAGE).stderr
         assert 'no account "acne"' in refused and "one of: acme, default\n" in refused, refused
     assert read_tree(tmp_path / "ours") == before
+    assert 'no account "acne"' in ragfs("locks", "/local/acne/resources", code=USAGE).stderr
+    succeeds("locks", "/local/acme/resources/missing")
+    with Server.of("-c", ov_conf) as server:
+        invalidate = ["cache", "invalidate", "--server", server.url, NOTE, "--account"]
+        assert "no such account" in ragfs(*invalidate, "acne", code=USAGE).stderr
+        assert "does not exist" in ragfs(*invalidate, "acme").stderr
 
     succeeds("rm", "-r", "-c", ov_conf, "/local/acme", "/local/default")
     succeeds("write", "-p", NOTE, "x", "--account", "first")

@@ -281,6 +281,16 @@ def test_changes_that_openvikings_index_would_miss_need_a_confirmation(tmp_path)
             fs.rm([temp, f"{top}/x/a.md"], recursive=recursive)
     with pytest.raises(PermissionError, match="nothing was changed"):
         fs.copy([temp, f"{top}/x/a.md"], [f"{temp}2", f"{top}/b.md"])
+    stored = tmp_path / "data/viking/acme"
+    for transfer in (
+        lambda: fs.put(str(stored / "resources/x"), "/local/acme/temp/x", recursive=True),
+        lambda: fs.put_file(stored / "resources/x/a.md", f"{temp}2"),
+        lambda: fs.get(f"{top}/x", str(stored / "temp/x"), recursive=True),
+        lambda: fs.get_file(f"{top}/x/a.md", stored / "temp/a.md"),
+    ):
+        with pytest.raises(PermissionError, match="confirm with accept_lost_acls=True"):
+            transfer()
+    fs.get(f"{top}/x/a.md", str(tmp_path / "outside"))
     assert fs.find("/local/acme/temp") == [temp]
     assert fs.find(top, withdirs=True) == [top, f"{top}/x", f"{top}/x/a.md"]
     ragfs_fs(config=config, accept_lost_acls=True).mv(f"{top}/x", f"{top}/y")

@@ -10,7 +10,8 @@ import fsspec
 import pytest
 from case_fixtures import fs, root  # noqa: F401 (fixtures)
 
-from harness.s3_deployed import send
+from harness.s3_deployed import put_objects, send
+from harness.s3_faults import error_reply
 from harness.s3_proxy import Request, S3Proxy
 
 MIB = 1 << 20
@@ -56,6 +57,21 @@ def test_cat_requests_its_files_together(fs, behind):
 
     with S3Proxy(os.environ["AWS_ENDPOINT_URL"], wait_for_all) as proxy:
         assert behind(proxy).cat(list(files)) == files and waits and all(waits)
+
+
+def test_a_lock_file_that_cannot_be_removed_is_an_error(fs, root, behind):
+    put_objects(os.environ["AWS_ENDPOINT_URL"], {root.split("/", 3)[3] + "/backend_meta.json": ""})
+
+    def deny_release(request, forward):
+        is_release = request.method == "DELETE" and ".ovlock" in request.path
+        return error_reply(403, "AccessDenied") if is_release else forward(request)
+
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"], deny_release) as proxy:
+        denied = behind(proxy)
+        for files in ({"/a": b"new"}, {"/b": b"new", "/c": b"new"}):
+            with pytest.raises(PermissionError, match=r"lock file \S+ovlock.* allow s3:DeleteObject"):
+                denied.pipe(files)
+        assert denied.cat("/a") == b"new"
 
 
 def test_a_failure_of_the_storage_is_never_taken_for_a_missing_file(fs, behind):

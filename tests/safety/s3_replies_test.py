@@ -8,13 +8,18 @@ import re
 
 import pytest
 
+from harness import upstream
 from harness.command import PERMISSION, ragfs, succeeds, try_ragfs
 from harness.config import s3_mount
+from harness.fuse_mount import Mount
+from harness.nodes import Node, new_s3_tree
+from harness.roots import make_tree
 from harness.s3_deployed import allow, cli, module_calls, objects_below, put_objects, send, session, use_keys
 from harness.s3_faults import error_reply
 from harness.s3_proxy import S3Proxy, endpoint
 from harness.server import Server
 from harness.shared_minio import minio as minio
+from harness.workers import OURS
 
 pytestmark = pytest.mark.integration
 
@@ -237,16 +242,107 @@ def test_an_error_names_its_real_cause(store, tmp_path):
         assert "the object is archived; restore it" in errors and "credentials" not in errors, errors
 
 
-@pytest.mark.parametrize("status, code", [(403, "AccessDenied"), (503, "SlowDown")])
-def test_a_lock_file_that_stays_is_named_with_its_expiry(store, tmp_path, status, code):
+def removes_lock(request) -> bool:
+    return request.method == "DELETE" and ".ovlock" in request.path
+
+
+DENIED = error_reply(403, "AccessDenied")
+LOCK_STAYS = r"the lock file /local/\S+ovlock\S* could not be removed, and can block other writers until 20\S+Z; "
+LACKS_RIGHT = LOCK_STAYS + "allow s3:DeleteObject"
+
+
+@pytest.mark.parametrize(
+    "status, code, exit_code", [(403, "AccessDenied", PERMISSION), (503, "SlowDown", 5), (500, "InternalError", 5)]
+)
+def test_a_lock_file_that_stays_is_named_with_its_expiry(store, tmp_path, status, code, exit_code):
     options = cli(tmp_path, store.url, "p", "filesystem", attempts=2)
     assert ragfs(*options, "write", "/local/d/a", "first").stderr == ""
-    store.answer(lambda request: request.method == "DELETE" and ".ovlock" in request.path, error_reply(status, code))
-    warning = ragfs(*options, "write", "/local/d/a", "new").stderr
+    store.answer(removes_lock, error_reply(status, code))
+    warning, error = ragfs(*options, "write", "/local/d/a", "new", code=exit_code).stderr.splitlines()
+    assert re.search(LACKS_RIGHT if status == 403 else LOCK_STAYS, error) and "the change was made" in error
     stored = objects_below(store.minio, "p/d/")
     [lock] = [name for name in stored if ".ovlock" in name]
     assert re.search(rf"action=lock_not_removed path=/local/d/{re.escape(lock)} expires=20\S+Z .*{code}", warning)
     assert stored["a"] == "new"
+
+
+@pytest.fixture
+def denied_releases(store, monkeypatch):
+    """OpenViking's storage, in which only the lock files cannot be deleted. Returns the value of --root."""
+    put_objects(store.minio, {"p/backend_meta.json": "", "p/t/f": "old"})
+    monkeypatch.setenv("AWS_ENDPOINT_URL", store.url)
+    store.answer(removes_lock, DENIED)
+    return "s3://tree/p"
+
+
+def test_the_command_and_the_server_report_a_lock_file_that_stays(store, denied_releases, tmp_path):
+    source = make_tree(tmp_path / "in", {"f": b"new"})
+    root, with_lock_files = ["--root", denied_releases], cli(tmp_path, store.url, "p", "filesystem")
+    for command in (
+        [*root, "write", "--append", "/d/a", "+"],
+        [*root, "rm", "/d/b"],
+        [*root, "rm", "-f", "/d/missing"],
+        [*root, "mv", "/d/c", "/d/moved"],
+        [*root, "import", source, "/d"],
+        [*with_lock_files, "import", source, "/local/imported"],  # one lock for the tree
+        [*with_lock_files, "cp", "-r", "/local/t", "/local/copied"],
+    ):
+        assert re.search(LACKS_RIGHT, ragfs(*command, code=PERMISSION).stderr), command
+    with Server.of(*root) as server:
+        status, _, body = server.request("PUT", "/api/v1/files?path=/d/put", b"new")
+    reply = json.loads(body)
+    assert (status, reply["effect"]) == (403, "complete") and re.search(LACKS_RIGHT, reply["error"])
+    stored = {name: text for name, text in objects_below(store.minio, "p/d/").items() if name and "ovlock" not in name}
+    assert stored == {"a": "old+", "moved": "old", "f": "new", "put": "new"}
+
+
+def test_the_mount_reports_a_lock_file_that_stays(store, denied_releases, tmp_path):
+    with Mount(denied_releases, tmp_path / "mount") as mount:
+        with pytest.raises(PermissionError):
+            (mount / "d/new").write_text("new")
+        with pytest.raises(PermissionError), open(mount / "d/a", "a") as file:
+            file.write("+")
+        with pytest.raises(PermissionError):
+            (mount / "d/b").unlink()
+        with pytest.raises(PermissionError):
+            (mount / "d/c").rename(mount / "d/moved")
+        shown = {file.name: file.read_text() for file in (mount / "d").iterdir()}
+        assert shown == {"a": "old+", "moved": "old", "new": "new"}
+        assert re.search(LACKS_RIGHT, mount.log()) and "upload_failed" not in mount.log()
+        assert mount.stop() == 0  # no upload is pending
+    assert shown.items() <= objects_below(store.minio, "p/d/").items()
+
+
+@pytest.mark.parametrize("is_ours", [True, False], ids=["ours", "upstream"])
+def test_the_module_reports_a_lock_file_that_stays_as_upstream_does(store, is_ours):
+    with Node(new_s3_tree(store.url), module=OURS if is_ours else upstream.directory()) as node:
+        for path in ("/local/t/f", "/local/d/old", "/local/d/gone"):
+            node.call("write", path, b"old")
+        lease = node.call("pathlock_acquire_tree", {}, "/local/t")
+        store.answer(removes_lock, DENIED)
+        for call in (
+            ("write", "/local/d/new", b"new"),
+            ("mv", "/local/d/old", "/local/d/moved"),
+            ("rm", "/local/d/gone"),
+            ("pathlock_release", {}, lease),
+        ):
+            with pytest.raises(RuntimeError, match=f"AGFSInternalError.*{LACKS_RIGHT}" if is_ours else "lock"):
+                node.call(*call)
+        assert node.content("/local/d/new") == b"new"
+
+
+def test_the_module_reports_a_nested_lock_file_but_no_lost_delete(store):
+    with Node(new_s3_tree(store.url)) as node:
+        node.call("write", "/local/d/f", b"old")
+        outer = node.call("pathlock_acquire_tree", {}, "/local/d")
+        nested = node.call("pathlock_acquire_exact", {}, "/local/d/f", 0, outer)
+        store.answer(lambda request: removes_lock(request) and ".exact." in request.path, DENIED)
+        with pytest.raises(RuntimeError, match=LACKS_RIGHT):  # the nested DELETE may run in the background
+            node.call("pathlock_release", {}, nested)
+            node.call("pathlock_release", {}, outer)
+        store.answer(removes_lock, error_reply(500, "InternalError"), times=1)
+        node.call("write", "/local/other", b"new")  # upstream would repeat the DELETE, and succeed
+        assert store.answered == 1
 
 
 def test_no_lock_file_is_created_without_the_right_to_delete_it(minio, tmp_path, monkeypatch):

@@ -2,10 +2,11 @@
 
 import json
 import os
+import subprocess
 
 import pytest
 
-from harness.command import ragfs
+from harness.command import PROGRAM, ragfs
 from harness.config import agfs_config, local_mount, write_config
 from harness.fuse_mount import Mount
 from harness.roots import make_tree, read_tree
@@ -92,6 +93,39 @@ def test_a_tree_inside_the_storage_is_guarded_and_a_copy_outside_is_not(storage,
     ragfs("--root", storage.parent, "rm", "-r", "/outside/resources/x")
 
 
+def test_a_whole_storage_is_guarded_from_above(storage, tmp_path):
+    before = read_tree(storage)
+    assert STALE in ragfs("--root", storage.parent, "mv", "/viking", "/moved", code=1).stderr
+    assert STALE in ragfs("--root", tmp_path, "rm", "-r", "/data", code=1).stderr
+    assert read_tree(storage) == before
+    make_tree(tmp_path / "other", {"deep/backend_meta.json": b"", "deep/a/resources/f": b"no account"})
+    ragfs("--root", tmp_path, "rm", "-r", "/other")
+    ragfs("--root", storage.parent, "mv", STALE, "/viking", "/moved")
+    ragfs("--root", tmp_path, "rm", "-r", STALE, "/data")
+
+
+def test_a_copy_through_a_path_of_the_host_is_guarded(storage, tmp_path):
+    restricted, target = storage / "guarded/resources/x", "/guarded/user/bob/copy"
+    (tmp_path / "link").symlink_to(restricted / "a.md")
+    before = read_tree(storage)
+    commands = [
+        ("write", "--from", restricted / "a.md", target),
+        ("write", "--append", "--from", tmp_path / "link", target),
+        ("import", restricted, f"{target}2"),
+        ("export", "/guarded/resources/x", f"{storage}{target}3"),
+    ]
+    for command in commands:
+        assert ACLS in ragfs("--root", storage, *command, code=1).stderr
+    with open(restricted / "a.md") as file:
+        redirected = subprocess.run([PROGRAM, "--root", storage, "write", target], stdin=file, check=False)
+    assert redirected.returncode == 1 and read_tree(storage) == before
+    for command in commands:
+        ragfs("--root", storage, *command, ACLS)
+    ragfs("--root", storage, "write", "--from", storage / "open/resources/x/a.md", target)
+    ragfs("--root", tmp_path, "write", "--from", restricted / "a.md", "/outside")
+    ragfs("--root", storage, "export", "/guarded/resources/x", tmp_path / "exported")
+
+
 @pytest.mark.integration
 def test_a_bucket_is_guarded_too(minio, monkeypatch):
     use_keys(monkeypatch)
@@ -99,7 +133,10 @@ def test_a_bucket_is_guarded_too(minio, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
     check_refusals(["--root", "s3://tree/viking"], "")
     assert ACLS in ragfs("--root", "s3://tree/viking/guarded/resources", "mv", "/x", "/y", code=1).stderr
+    assert STALE in ragfs("--root", "s3://tree", "mv", "/viking", "/moved", code=1).stderr
     assert objects_below(minio, "viking/") == FILES
+    put_objects(minio, {f"high/above/{name}": text for name, text in FILES.items()})
+    assert STALE in ragfs("--root", "s3://tree", "rm", "-r", "/high", code=1).stderr
 
 
 @pytest.mark.parametrize(("flags", "statuses"), [([], [400, 400]), ([STALE], [200, 400]), ([ACLS], [200, 200])])
@@ -121,6 +158,8 @@ def test_the_fuse_mount_needs_a_confirmation(storage, tmp_path):
         with pytest.raises(PermissionError):
             os.unlink(mount / "open/resources/x/a.md")
         assert STALE in mount.log()
+        edit = subprocess.run(["sed", "-i", "s/text/new/", mount / "open/resources/x/a.md"], check=False)
+        assert edit.returncode != 0 and read_tree(storage / "open/resources/x") == {"a.md": b"text"}
     with Mount(storage, tmp_path / "mount", ["--read-write"]) as mount:
         os.unlink(mount / "open/resources/x/a.md")
         with pytest.raises(PermissionError):

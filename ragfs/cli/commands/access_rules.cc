@@ -4,8 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -64,14 +62,6 @@ Result<void> add_accounts(const Context& ctx, const StoredTree& tree, PathView r
   return {};
 }
 
-bool has_acls_on_host(const std::filesystem::path& account) {
-  const std::filesystem::path file = account / "_system/setting.json";
-  std::error_code error;
-  if (!std::filesystem::is_regular_file(file, error)) return false;
-  std::ifstream settings(file);
-  return settings && enables_acls(std::string(std::istreambuf_iterator<char>(settings), {}));
-}
-
 // Returns the host directories that have resources and may be accounts, if `top` is an export of one account, of
 // OpenViking's storage, or of the tree above it.
 std::vector<std::filesystem::path> accounts_with_resources(const std::filesystem::path& top) {
@@ -128,14 +118,7 @@ Result<std::set<std::string>> enclosing_accounts_with_acls(const Context& ctx, M
     Result<std::set<std::string>> found = receiving_accounts_with_acls(ctx, files, /*directory=*/"", *root);
     return found || found.error().code != ErrorCode::permission_denied ? found : accounts;
   }
-  std::error_code error;
-  const std::filesystem::path root = std::filesystem::canonical(mount.local_dir, error);
-  for (auto dir = root; dir.has_relative_path(); dir = dir.parent_path()) {
-    if (dir.filename() == "resources" && has_acls_on_host(dir.parent_path())) {
-      accounts.insert(dir.parent_path().filename());
-    }
-  }
-  return accounts;
+  return accounts_with_acls_around(mount.local_dir);
 }
 
 Result<std::set<std::string>> receiving_accounts_with_acls(const Context& ctx, FileSystem& files,

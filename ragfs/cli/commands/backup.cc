@@ -316,9 +316,10 @@ class RestoreReport {
 
   Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources,
                              const std::optional<StoredTree>& source, bool is_new_tree) {
+    TreeLocks locks(instance_);
     RestoreTrees trees{.target = instance_.fs(),
                        .mount = PathView::from_normal(mount.path),
-                       .try_lock_tree = std::bind_front(try_lock_tree, std::ref(instance_.locks()))};
+                       .try_lock_tree = std::bind_front(&TreeLocks::try_lock, &locks)};
     RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
     if (source) {
       trees.backup = source;
@@ -330,10 +331,11 @@ class RestoreReport {
       progress_.count(trees.backup->raw, root);
     }
     const ScopedUmask private_umask(kOwnerOnlyMask);  // until the new files get their own modes
-    return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) {
+    const Result<void> restored = restore_files(context_, trees, root, options_, [&](const RestoredPath& item) {
       print(mount, item);
       progress_.advance(item.copy.is_dir() ? 0 : 1, item.copy.is_dir() ? 0 : item.copy.size);
     });
+    return restored ? locks.finish() : restored;
   }
 
   bool is_persistent(const MountStatus& mount) const {

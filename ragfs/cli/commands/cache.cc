@@ -238,7 +238,14 @@ ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
     console.warn("cache invalidate",
                  raw_path + " does not exist in the storage; unless it was removed, check the path");
   };
-  return run_on_path(session, cache_command("invalidate", /*works_offline=*/true, print), raw_path);
+  AdminCommand command = cache_command("invalidate", /*works_offline=*/true, print);
+  command.call = [&](const AdminTarget& target, const Json& arguments, Deadline deadline) -> Result<Json> {
+    Result<Json> reply = target.call("cache/invalidate", arguments, deadline);
+    if (!reply || !reply->contains("is_account_missing")) return reply;
+    return fail(ErrorCode::invalid_argument,
+                fmt::format("{}: the storage has no such account; unless it was removed, check its name", raw_path));
+  };
+  return run_on_path(session, command, raw_path);
 }
 
 ExitCode run_cache_verify(Session& session, const std::string& raw_path) {

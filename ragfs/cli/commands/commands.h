@@ -88,6 +88,7 @@ struct WriteOptions {
   bool create_new = false;
   std::optional<uint64_t> offset;  // overwrite in place, starting at this byte
   bool parents = false;
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 ExitCode run_write(Session& session, const WriteOptions& options);
 
@@ -116,10 +117,10 @@ struct CpOptions {
 ExitCode run_cp(Session& session, const CpOptions& options);
 
 struct TransferOptions {
-  std::string directory;           // on the host
-  std::string path = "/";          // in the tree
-  std::optional<size_t> jobs;      // threads
-  bool accepts_lost_acls = false;  // of an import
+  std::string directory;       // on the host
+  std::string path = "/";      // in the tree
+  std::optional<size_t> jobs;  // threads
+  bool accepts_lost_acls = false;
 };
 ExitCode run_import(Session& session, const TransferOptions& options);
 ExitCode run_export(Session& session, const TransferOptions& options);

@@ -206,8 +206,13 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
   // A copy onto an ancestor can replace its own sources, so the order matters.
   const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
   wait_for_killed_run(session, instance);
-  const TreeLease lease = try_lock_new_tree(instance, context, to);
-  return copy_tree(session, context, copier, root, {"cp", "copying", jobs, keeps_privacy});
+  TreeLocks locks(instance);
+  locks.try_lock_new(context, to);
+  CopyCounts counts = copy_tree(session, context, copier, root, {"cp", "copying", jobs, keeps_privacy});
+  if (const Result<void> released = locks.finish(); !released) {
+    counts.code = first_failure(counts.code, session.console().report("cp", released.error()));
+  }
+  return counts;
 }
 
 // Returns the mask for a single file that holds all of `raw_path`. Only a local directory can be public.

@@ -26,7 +26,9 @@ constexpr ExitCodeRow kExitCodeRows[] = {
     {ExitCode::config, "config", "The configuration file is missing or invalid."},
     {ExitCode::permission, "permission", "Permission denied, or the storage is read-only."},
     {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
-    {ExitCode::cache, "cache", "The cache is unusable, no process is running, or a strict cache update failed."},
+    {ExitCode::cache, "cache",
+     "The cache is unusable or too small to warm, no process is running, or a strict cache update failed. "
+     "Also damaged data, such as an encrypted file, a backup or a reply of S3."},
     {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},
     {ExitCode::conflict, "conflict", "The path already exists, is not empty, or has the wrong file type."},
     {ExitCode::unsupported, "unsupported", "This build or backend does not support the operation."},

@@ -11,6 +11,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/admin/admin_command.h"
 #include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/options/viking_uri.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -249,6 +250,11 @@ ExitCode run_locks(Session& session, const std::string& raw_path) {
   }
   const Result<bool> has_stored = add_stored_locks(session, *config, *path, rows);
   if (!has_stored) return console.report("locks", has_stored.error());
+  // A lock can precede the directory of a new account.
+  if (rows.rows().empty()) {
+    const Result<void> known = check_account_of_path(*config, session.context(), *path);
+    if (!known) return console.report("locks", known.error());
+  }
   if (*has_stored && !is_stored) config->pathlock.provider = "filesystem";
 
   const std::string note = describe_unseen_locks(session, *config, targets->size());

@@ -416,6 +416,8 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
       const Result<std::set<std::string>> guarded = target_accounts_with_acls(instance, context, options.directory, to);
       if (!guarded) return report_path_error(session, "import", to, guarded.error());
       if (!guarded->empty()) return refuse_lost_acls(session, *guarded);
+      const Result<void> allowed = IndexGuard(instance, IndexRisk::none).check_import(context, options.directory, to);
+      if (!allowed) return report_path_error(session, "import", to, allowed.error());
     }
     CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
     if (const Result<FileInfo> info = instance.fs().stat(context, to); info) {
@@ -429,11 +431,15 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     StoredDigests digests(instance);
     Importer importer(instance, context, **host, digests, to);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
-    const TreeLease lease = root.existing ? nullptr : try_lock_new_tree(instance, context, to);
-    const CopyCounts counts = copy_tree(session, context, importer, std::move(root),
-                                        {"import", "importing", jobs, is_on_local_disk(instance, to)});
+    TreeLocks locks(instance);
+    if (!root.existing) locks.try_lock_new(context, to);
+    CopyCounts counts = copy_tree(session, context, importer, std::move(root),
+                                  {"import", "importing", jobs, is_on_local_disk(instance, to)});
     if (counts.skipped > 0) compare_with_backups(instance, to);
     digests.save();
+    if (const Result<void> released = locks.finish(); !released) {
+      counts.code = first_failure(counts.code, session.console().report("import", released.error()));
+    }
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
   });
 }
@@ -454,6 +460,10 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
     if (instance.is_control(from)) {
       return report_path_error(session, "export", from,
                                Error{ErrorCode::invalid_operation, std::string(kControlMountReason)});
+    }
+    if (!options.accepts_lost_acls) {
+      const Result<void> allowed = IndexGuard(instance, IndexRisk::none).check_export(context, from, options.directory);
+      if (!allowed) return report_path_error(session, "export", from, allowed.error());
     }
     const HostRole role = is_public_directory(instance, from) ? HostRole::target : HostRole::private_target;
     const auto host = open_host_directory(session, instance.config(), from, options.directory, role);

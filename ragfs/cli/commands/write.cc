@@ -187,6 +187,12 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
                                RAGFS_RETURN_IF_ERROR(mount);
                                return check_writable_path(instance.fs(), session.context(), path, options);
                              }};
+    if (!options.text) {
+      const std::string source = options.from_file.empty() ? "/dev/stdin" : options.from_file;
+      const Result<void> allowed =
+          IndexGuard(instance, options.accepted_risk).check_import(session.context(), source, path);
+      if (!allowed) return report_path_error(session, "write", path, allowed.error());
+    }
     WriteInput input;
     if (const Result<void> loaded = input.load(options, session.in_shell(), target); !loaded) {
       return console.report("write", loaded.error());

@@ -47,8 +47,6 @@ void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_com
                              [&session, options] { return run_import(session, *options); });
   in->add_option("DIR", options->directory, "local directory to read")->required();
   in->add_option("PATH", options->path, "directory in the tree, created if missing (default: /)");
-  in->add_flag("--accept-lost-acls", options->accepts_lost_acls,
-               "confirm that OpenViking's access rules must be set again");
   CLI::App* out = add_command("export", "copy the contents of a directory of the tree to a local directory",
                               "examples:\n  ragfs --root s3://bucket/prefix export / ./backup\n"
                               "To resume, repeat the command. It skips finished files and deletes nothing.",
@@ -56,6 +54,8 @@ void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_com
   out->add_option("PATH", options->path, "directory in the tree")->required();
   out->add_option("DIR", options->directory, "local directory, created if missing")->required();
   for (CLI::App* command : {in, out}) {
+    command->add_flag("--accept-lost-acls", options->accepts_lost_acls,
+                      "confirm that OpenViking's access rules must be set again");
     command->add_option("-j,--jobs", options->jobs, "number of threads, 1 to 64 (default: up to 8, by backend)")
         ->type_name("N")
         ->check(CLI::Range(1, 64).description(""));

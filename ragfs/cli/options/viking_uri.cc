@@ -150,8 +150,22 @@ Result<void> check_viking_account(const Config& config, const Context& ctx, Path
     names.push_back(fmt::format("and {} more", omitted));
   }
   return fail(ErrorCode::invalid_argument,
-              fmt::format("the storage has no account \"{}\"; create it in OpenViking, or set --account to one of: {}",
-                          account, fmt::join(names, ", ")));
+              fmt::format("the storage has no account \"{}\"; create it in OpenViking, or use one of: {}", account,
+                          fmt::join(names, ", ")));
+}
+
+Result<void> check_account_of_path(const Config& config, const Context& ctx, PathView path) {
+  const MountConfig* const mount = mount_config_of(config, path);
+  if (mount == nullptr) return {};
+  RAGFS_ASSIGN_OR_RETURN(const Path root, Path::parse(mount->path));
+  const PathView inner = path.relative_to(root);
+  // Our own encrypted mounts have a guard file too.
+  const bool is_encrypted = mount->encrypted && config.encryption.given();
+  const bool is_storage = config.is_ov_conf
+                              ? root.text() == kOpenVikingMountPath
+                              : !is_encrypted && has_storage_guard(*mount, config.cache, ctx).value_or(false);
+  if (!is_storage || inner.is_root()) return {};
+  return check_viking_account(config, ctx, root, inner.text().substr(1, inner.prefix_bytes(1) - 1));
 }
 
 }  // namespace ragfs::cli

@@ -28,5 +28,7 @@ Result<Path> find_openviking_mount(const Config& config, const Context& ctx);
 // be read passes, because the command reports that. Errors: invalid_argument, which names the accounts.
 Result<void> check_viking_account(const Config& config, const Context& ctx, PathView mount_path,
                                   std::string_view account);
+// The same for the account of `path`. A path passes unless it is in OpenViking's storage.
+Result<void> check_account_of_path(const Config& config, const Context& ctx, PathView path);
 
 }  // namespace ragfs::cli

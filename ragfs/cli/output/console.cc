@@ -139,6 +139,8 @@ ExitCode Console::report(std::string_view command, const Error& error) {
   }
   if (error.sys_errno == ENOMEM) return report(command, error, /*hint=*/"");  // no mount is full
   if (error.sys_errno == EUSERS) return report(command, error, /*hint=*/"");  // see SoleWriterLock
+  // An error about locks gives its own advice, and the storage is not read-only.
+  if (error.sys_errno == ENOLCK) return report(command, error, /*hint=*/"");
   return report(command, error, hint_for(error.code));
 }
 

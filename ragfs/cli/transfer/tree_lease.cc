@@ -2,6 +2,7 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 #include <variant>
 
 #include "ragfs/locks/manager/lock_names.h"
@@ -13,7 +14,8 @@ void wait_for_killed_run(const Session& session, Instance& instance) {
   if (!session.in_shell()) instance.locks().wait_for_orphans();  // a shell may have locked before
 }
 
-TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
+TreeLease TreeLocks::try_lock(PathView dir) {
+  PathLocks& locks = instance_.locks();
   // Without this lock, each write takes its own, and reports the missing right.
   const FileLockStore* const files = locks.file_store();
   if (files != nullptr && !files->check_right_to_release(Context(), dir, /*tree=*/true)) return nullptr;
@@ -23,17 +25,23 @@ TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
   const LockSetRef* const granted = attempted ? std::get_if<LockSetRef>(&*attempted) : nullptr;
   if (granted == nullptr) return nullptr;
   const auto lease_ref = std::make_shared<const std::string>(granted->lease_ref);
-  return {lease_ref.get(), [&manager, lease_ref, secret = granted->ownership_ref](const std::string*) {
-            (void)manager.release(*lease_ref, secret);  // otherwise it expires
+  return {lease_ref.get(), [this, &manager, lease_ref, secret = granted->ownership_ref](const std::string*) {
+            Result<void> released = manager.release(*lease_ref, secret);
+            const MutexLock lock(mutex_);
+            if (released_) released_ = std::move(released);
           }};
 }
 
-TreeLease try_lock_new_tree(Instance& instance, Context& context, PathView dir) {
-  if (instance.locks().file_store() == nullptr) return nullptr;
-  if (!instance.fs().mkdir(context, dir, kDefaultDirMode)) return nullptr;
-  TreeLease lease = try_lock_tree(instance.locks(), dir);
-  if (lease) context.lease_ref = *lease;
-  return lease;
+void TreeLocks::try_lock_new(Context& context, PathView dir) {
+  if (instance_.locks().file_store() == nullptr || !instance_.fs().mkdir(context, dir, kDefaultDirMode)) return;
+  new_tree_ = try_lock(dir);
+  if (new_tree_) context.lease_ref = *new_tree_;
+}
+
+Result<void> TreeLocks::finish() {
+  new_tree_.reset();
+  const MutexLock lock(mutex_);
+  return released_;
 }
 
 }  // namespace ragfs::cli

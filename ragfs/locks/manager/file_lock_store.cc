@@ -89,7 +89,7 @@ LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::st
   if (is_free(outcome)) outcome = confirm_created(requests, targets, references, owner, refresh);
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
-    run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
+    run_lock_steps(references.size(), threads, [&](size_t i) { (void)detach(references[i], /*parked=*/false); });
     return outcome;
   }
   std::vector<References> granted(requests.size());
@@ -226,11 +226,12 @@ LockStatus FileLockStore::give_up(File& file) {
   return lose(file);
 }
 
-void FileLockStore::drop_guard(File& file) {
-  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, /*parked=*/false);
+Result<void> FileLockStore::drop_guard(File& file) {
+  const FilePtr guard = std::exchange(file.guard, nullptr);
+  return guard != nullptr ? detach({guard, true}, /*parked=*/false) : Result<void>();
 }
 
-void FileLockStore::detach(const Reference& reference, bool parked) {
+Result<void> FileLockStore::detach(const Reference& reference, bool parked) {
   File& file = *reference.file;
   const Exclusive exclusive(*this, file);
   detach_nested(file);
@@ -241,21 +242,25 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
     // fails, the subtree stays locked until the next renewal.
     if (file.stored.tree && !file.needs_tree_token()) (void)rewrite(file, file.stored.owner);
     finish_parking(file);
-    return;
+    return {};
   }
   const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
-  bool is_removed = file.state() == LockFileState::deleted;
   if (!file.has_survived_search) io_.forget_token(file.name);
-  if (!parked && try_release_in_background(file)) return forget(file);
-  if (may_exist && !parked) is_removed = io_.remove(file.name, file.stored).has_value();
-  if (is_removed && !parked) {
+  if (!parked && try_release_in_background(file)) {
+    forget(file);
+    return {};
+  }
+  const Result<Update> removed = may_exist && !parked ? io_.remove(file.name, file.stored) : Update::missing;
+  if (!parked && (may_exist ? removed.has_value() : file.state() == LockFileState::deleted)) {
     for (const LockToken& token : file.recent_tokens()) io_.retire(file.name, token);
   }
   forget(file);
-  drop_guard(file);
+  const Result<void> dropped = drop_guard(file);
+  return removed ? dropped : std::unexpected(removed.error());
 }
 
-void FileLockStore::end_grants(const Requests& requests, const std::string& owner, bool parked) {
+Result<void> FileLockStore::end_grants(const Requests& requests, const std::string& owner, bool parked) {
+  std::vector<Result<void>> results(requests.size());
   run_lock_steps(requests.size(), planner_.threads_for(requests), [&](size_t i) {
     References references;
     {
@@ -264,21 +269,27 @@ void FileLockStore::end_grants(const Requests& requests, const std::string& owne
       RAGFS_DCHECK(!grant.empty());
       if (grant) references = std::move(grant.mapped());
     }
-    for (const Reference& reference : references) detach(reference, parked);
+    for (const Reference& reference : references) {
+      if (Result<void> detached = detach(reference, parked); !detached) results[i] = std::move(detached);
+    }
     // The DELETE of an outer lock may run beside those of its nested locks, but its release ends after all of them.
     if (!references.empty() && references.front().file->locks_directory) {
       releases_.wait_for(requests[i].path, /*tree=*/true);
+      const MutexLock lock(mutex_);
+      if (results[i]) std::swap(results[i], references.front().file->nested_releases);
     }
   });
   forget_offers_unless_granted(owner);
+  for (const Result<void>& result : results) RAGFS_RETURN_IF_ERROR(result);
+  return {};
 }
 
-void FileLockStore::release(const Requests& requests, const std::string& owner) {
-  end_grants(requests, owner, /*parked=*/false);
+Result<void> FileLockStore::release(const Requests& requests, const std::string& owner) {
+  return end_grants(requests, owner, /*parked=*/false);
 }
 
 void FileLockStore::stop_renewing(const Requests& requests, const std::string& owner) {
-  end_grants(requests, owner, /*parked=*/true);
+  (void)end_grants(requests, owner, /*parked=*/true);
 }
 
 Result<bool> FileLockStore::is_locked(const std::string& path, bool ignore_stale) {
@@ -465,7 +476,7 @@ void FileLockStore::finish_parking(File& file) {
   if (!file.stored.suffix().empty()) (void)rewrite(file, file.claim);
   if (file.guard == nullptr) return;
   file.has_dropped_guard = true;
-  drop_guard(file);
+  (void)drop_guard(file);
 }
 
 LockStatus FileLockStore::guard_again(File& file) {
@@ -477,7 +488,7 @@ LockStatus FileLockStore::guard_again(File& file) {
                        is_free(search_.check_created({&target, 1}, file.owner, LockSource::storage));
   file.has_dropped_guard = !is_held;
   if (is_held) return LockStatus::held;
-  drop_guard(file);
+  (void)drop_guard(file);
   return lose(file);
 }
 

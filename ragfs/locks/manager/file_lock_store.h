@@ -83,7 +83,7 @@ class FileLockStore final : public LockStore {
                                   const CacheRefresh& refresh) override {
     return acquire_files(requests, owner, &refresh);
   }
-  void release(const Requests& requests, const std::string& owner) override;
+  Result<void> release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
@@ -200,11 +200,11 @@ class FileLockStore final : public LockStore {
   // Drops a reference to a lock file. Dropping the last reference removes the file, unless `parked` is true: the lock
   // has then been handed off, and the file remains so that another process can take it over. The removal of a nested
   // lock's file may still be running when this method returns.
-  void detach(const Reference& reference, bool parked);
+  Result<void> detach(const Reference& reference, bool parked);
   // Records in grants_ that `owner` now holds `requests`. `granted[i]` lists the lock files that request i uses.
   void add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted);
   // Erases `requests` from grants_, and drops their references to lock files with detach().
-  void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  Result<void> end_grants(const Requests& requests, const std::string& owner, bool parked);
   // Returns the first granted request of `owner` in grants_. If `owner` has none, the result is another owner's entry
   // or end(), so the caller must check it.
   std::map<GrantKey, References>::const_iterator first_grant_of(const std::string& owner) const RAGFS_REQUIRES(mutex_) {
@@ -288,7 +288,7 @@ class FileLockStore final : public LockStore {
   // Gives up a lock that another process may have taken: stops tracking `file` with forget(), and returns `lost`.
   LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
-  void drop_guard(File& file);
+  Result<void> drop_guard(File& file);
   // Puts `file` into the state `ended` and erases it from files_. Does nothing if it is already in that state.
   void forget(File& file);
 

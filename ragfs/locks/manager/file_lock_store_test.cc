@@ -87,7 +87,7 @@ TEST_F(FileLockStoreTest, ExactLocksConflictUntilReleased) {
   EXPECT_EQ((*blocked)->owner, "us");
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
   EXPECT_FALSE(*theirs_.is_locked("/local/d/g", true));
-  ours_.release({request("/local/d/f")}, "us");
+  (void)ours_.release({request("/local/d/f")}, "us");
   EXPECT_FALSE(exists(sidecar_lock_path("/local/d/f")));
   EXPECT_FALSE((*theirs_.acquire({request("/local/d/f")}, "them")).has_value());
 }
@@ -202,7 +202,7 @@ TEST_F(FileLockStoreTest, RenameLeavesTheLockAtItsPath) {
   }
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
   EXPECT_FALSE(exists("/local/d"));
-  ours_.release(both, "us");
+  (void)ours_.release(both, "us");
   EXPECT_FALSE(exists("/local/e/.path.ovlock"));
   EXPECT_FALSE(exists(sidecar_lock_path("/local/d")));
   EXPECT_FALSE(exists(sidecar_lock_path("/local/e")));
@@ -215,7 +215,7 @@ TEST_F(FileLockStoreTest, RefreshRenewsTheToken) {
   ours_.renew_all(Cancellation());
   const auto after = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
-  ours_.release({request("/local/f")}, "us");
+  (void)ours_.release({request("/local/f")}, "us");
   EXPECT_FALSE(exists(file.text()));
 }
 
@@ -275,7 +275,7 @@ TEST_F(FileLockStoreTest, ManagerWaitsForAnotherProcess) {
   const auto result = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
   ASSERT_FALSE(result.has_value());
   EXPECT_EQ(result.error().message, "lock acquire timed out after 0ms");
-  std::thread holder([&] { theirs_.release({request("/local/f")}, "them"); });
+  std::thread holder([&] { (void)theirs_.release({request("/local/f")}, "them"); });
   const auto lock_set = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 10'000, "");
   holder.join();
   ASSERT_TRUE(lock_set.has_value());
@@ -295,9 +295,9 @@ TEST_F(FileLockStoreTest, WidenedTokenIsRenewedAndReleased) {
   EXPECT_TRUE(before->tree);
   ours_.renew_all(Cancellation());
   EXPECT_GT(parse_lock_token(our_table_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
-  ours_.release({tree}, "us");
+  (void)ours_.release({tree}, "us");
   EXPECT_TRUE(exists(file.text()));
-  ours_.release({exact}, "us");
+  (void)ours_.release({exact}, "us");
   EXPECT_FALSE(exists(file.text()));
 }
 

@@ -155,6 +155,8 @@ class HeldLockFile {
   std::shared_ptr<HeldLockFile> guard;
   bool has_dropped_guard = false;                   // at a handoff
   std::vector<std::weak_ptr<HeldLockFile>> nested;  // the files whose search has relied on this lock
+  // The first failure among the releases of those files that ran in the background. Guarded by the store's mutex.
+  Result<void> nested_releases;
   // True once it is certain that no holder of an enclosing tree has removed the file during our search. Only then may
   // the LockFileCache answer the reads of our token. May be used from any thread.
   std::atomic<bool> has_survived_search{false};

@@ -171,7 +171,7 @@ LockStatus FileLockStore::confirm(File& file) {
   }
   if (!search_skipped_ancestors(file)) return give_up(file);
   file.on_confirmed();
-  drop_guard(file);
+  (void)drop_guard(file);
   return LockStatus::held;
 }
 
@@ -202,10 +202,16 @@ bool FileLockStore::try_release_in_background(File& file) {
   const FilePtr outer = find_outer({LockRequest{file.path, /*tree=*/false}}, file.owner).file;
   if (outer == nullptr || !outer->locks_directory || outer->path != parent_of_locked(file.path)) return false;
   if (offered_names_.contains(file.owner)) return false;
-  return releases_.try_start(file.path, [this, name = file.name, token = file.stored, sent = file.recent_tokens()] {
-    if (!io_.remove(name, token)) return;
-    for (const LockToken& one : sent) io_.retire(name, one);
-  });
+  const auto remove = [this, outer, name = file.name, token = file.stored, sent = file.recent_tokens()] {
+    const Result<LockFileIo::Update> removed = io_.remove(name, token);
+    if (removed) {
+      for (const LockToken& one : sent) io_.retire(name, one);
+      return;
+    }
+    const MutexLock failure_lock(mutex_);
+    if (outer->nested_releases) outer->nested_releases = std::unexpected(removed.error());
+  };
+  return releases_.try_start(file.path, remove);
 }
 
 void FileLockStore::detach_nested(File& file) {

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
@@ -41,6 +42,17 @@ Result<bool> took_effect(const Result<bool>& swapped) {
   return lock_io_error(swapped.error());
 }
 
+// See unreleased_lock.h.
+Error unreleased_lock_error(std::string_view file, std::string_view expiry, const Error& cause, bool is_object) {
+  const bool is_denied = cause.code == ErrorCode::permission_denied;
+  const std::string_view right = is_object ? "allow s3:DeleteObject for it" : "allow this user to delete it";
+  return {.code = is_denied ? ErrorCode::permission_denied : ErrorCode::internal,
+          .message = fmt::format("the lock file {} could not be removed, and can block other writers until {}; {}",
+                                 file, expiry, is_denied ? right : cause.message),
+          .sys_errno = ENOLCK,
+          .client_safe = is_denied};
+}
+
 std::string text_with(LockTokens others, const LockToken& token) {
   others.push_back(token);
   return lock_tokens_text(std::move(others));
@@ -55,6 +67,7 @@ std::unexpected<Error> lock_io_error(const Error& error) {
   }
   return std::unexpected(Error{.code = ErrorCode::internal,
                                .message = "lock I/O error: " + preparation_error(error).text(),
+                               .sys_errno = error.sys_errno == ENOENT ? ENOENT : 0,
                                .flags = error.flags});
 }
 
@@ -490,13 +503,16 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
   Result<Update> removed = remove_token(file, stored);
+  // The root directory of a local mount is gone, as after the removal of a whole storage, so no file stays at this
+  // path.
+  if (!removed && removed.error().sys_errno == ENOENT) return Update::missing;
   const auto location = removed ? std::nullopt : locate(file);
   if (removed) retire(file, stored);
   if (!location) return removed;
-  // The change under the lock may have succeeded, so no caller reports this error. On a local disk, other processes
-  // need not wait for the expiry once this one has exited.
+  const std::string expiry = format_rfc3339(stored.time_ns + expire_ms_ * kNsPerMs, TimeFraction::never);
+  // Also warn, because only a release has a caller that reports the error. On a local disk, other processes need not
+  // wait for the expiry once this one has exited.
   if (has_high_latency(file)) {
-    const std::string expiry = format_rfc3339(stored.time_ns + expire_ms_ * kNsPerMs, TimeFraction::never);
     warn_on_stderr("ragfs", fmt::format("action=lock_not_removed path={} expires={} error={} "
                                         "hint=\"the lock file can block other writers until it expires\"",
                                         log_value(file), expiry, log_value(removed.error().text())));
@@ -508,7 +524,9 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();
   if (!must_expire) abandon_token(file, stored);
-  return removed;
+  Error error = unreleased_lock_error(file, expiry, removed.error(), location->object_locks() != nullptr);
+  error.flags.may_apply_late = must_expire;
+  return std::unexpected(std::move(error));
 }
 
 }  // namespace ragfs

@@ -176,7 +176,7 @@ class LockFileIo {
   // Removes the token `stored`, or a later one of the same holder. The last token is removed with its file.
   // After an error, this process normally treats the token as stale at once (abandoned_tokens.h). But if our DELETE may
   // still arrive and the object store may ignore its condition, the token is left to expire. This process could
-  // otherwise lock the path again at once, and the late DELETE would remove the new file.
+  // otherwise lock the path again at once, and the late DELETE would remove the new file. Errors: unreleased_lock.h.
   Result<Update> remove(const std::string& file, LockToken stored);
   // Records that `token` no longer holds the lock of `file`. If a delayed PUT writes that token to the file again, this
   // process treats it as stale at once. Does nothing unless the backend has high latency.

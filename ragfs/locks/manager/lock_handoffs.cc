@@ -226,7 +226,7 @@ Result<LockSetRef> LockManager::adopt_holder(const LockHandoff& handoff) {
   }
   if (wanted.is_local && store_ != nullptr) {
     // If only some tokens of the old holder were lost, remove the others, which no job can adopt any more.
-    if (!*adopted) store_->release(source.requests, source.owner_id);
+    if (!*adopted) (void)store_->release(source.requests, source.owner_id);
     if (*adopted) store_->stop_renewing(source.requests, source.owner_id);
   }
   if (!*adopted) return no_longer_owned(handoff);
@@ -250,10 +250,10 @@ Result<void> LockManager::abandon(std::string_view lease_ref, std::string_view o
     lock_set.state = State::releasing;
     ended = lock_set;
   }
-  if (store_ != nullptr) store_->release(ended.requests, ended.owner_id);
+  Result<void> released = store_ != nullptr ? store_->release(ended.requests, ended.owner_id) : Result<void>();
   const MutexLock lock(mutex_);
   drop_lock_set(lease_ref);
-  return {};
+  return released;
 }
 
 }  // namespace ragfs

@@ -24,11 +24,15 @@ const Context& LockManager::Hold::bound(const Context& ctx) {
   return *bound_;
 }
 
-LockManager::Hold::~Hold() {
-  if (manager_ == nullptr || of_lock_set_) return;
-  if (manager_->store_ != nullptr) manager_->store_->release(requests_, owner_);
-  const MutexLock lock(manager_->mutex_);
-  manager_->remove(requests_, owner_);
+LockManager::Hold::~Hold() { (void)release(); }
+
+Result<void> LockManager::Hold::release() {
+  if (manager_ == nullptr || of_lock_set_) return {};
+  LockManager& manager = *std::exchange(manager_, nullptr);
+  Result<void> released = manager.store_ != nullptr ? manager.store_->release(requests_, owner_) : Result<void>();
+  const MutexLock lock(manager.mutex_);
+  manager.remove(requests_, owner_);
+  return released;
 }
 
 }  // namespace ragfs

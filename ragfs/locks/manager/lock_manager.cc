@@ -65,7 +65,7 @@ LockManager::~LockManager() {
     if (deadline.expired()) return;
     const LockSet& lock_set = *remaining[i];
     if (lock_set.is_parked()) return store_->stop_renewing(lock_set.requests, lock_set.owner_id);
-    store_->release(lock_set.requests, lock_set.owner_id);
+    (void)store_->release(lock_set.requests, lock_set.owner_id);
   });
 }
 
@@ -387,10 +387,10 @@ Result<void> LockManager::release(std::string_view lease_ref, std::string_view o
     if (store_ != nullptr) ended = *lock_set;
   }
   // Remove the tokens first, so that the next owner does not conflict with them.
-  if (store_ != nullptr) store_->release(ended.requests, ended.owner_id);
+  Result<void> released = store_ != nullptr ? store_->release(ended.requests, ended.owner_id) : Result<void>();
   const MutexLock lock(mutex_);
   drop_lock_set(lease_ref);
-  return {};
+  return released;
 }
 
 Result<void> LockManager::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
@@ -408,10 +408,10 @@ Result<void> LockManager::release_selected(std::string_view lease_ref, std::stri
       return named;
     });
   }
-  if (store_ != nullptr) store_->release(selected, owner);
+  Result<void> released = store_ != nullptr ? store_->release(selected, owner) : Result<void>();
   const MutexLock lock(mutex_);
   remove(selected, owner);
-  return {};
+  return released;
 }
 
 Result<LockStatus> LockManager::refresh(std::string_view lease_ref, std::string_view ownership_ref) {

@@ -147,6 +147,8 @@ class LockManager {
     // Returns a context like `ctx` that also tells the backend when these locks expire. The mutation must use the
     // returned context, which is valid until this Hold is moved or destroyed. Every call must pass the same `ctx`.
     const Context& bound(const Context& ctx);
+    // Does the work of the destructor, which cannot report an error. Errors: unreleased_lock.h.
+    Result<void> release();
 
    private:
     LockManager* manager_ = nullptr;
@@ -164,6 +166,7 @@ class LockManager {
   // The methods that take an `ownership_ref`, the holder's secret from LockSetRef, fail if it is wrong, or if the lock
   // set is unknown, handed off or being released. If there are holders, a lost lock set can only be released.
   // Errors: invalid_argument `owned lease capability does not match ref 'R'`.
+  // A release also has the errors of unreleased_lock.h, after which the locks count as released.
   Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
   // Releases the locks whose lock paths are listed. The lock set keeps its other locks.
   Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,

@@ -135,7 +135,7 @@ void FileLockStore::offer_again(const Offer& offer) {
         (void)park_reference(*reference.file);
       }
     }
-    detach(reference, /*parked=*/true);
+    (void)detach(reference, /*parked=*/true);
   }
 }
 

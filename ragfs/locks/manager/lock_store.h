@@ -77,7 +77,8 @@ class LockStore {
     return outcome;
   }
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
-  virtual void release(const Requests& requests, const std::string& owner) = 0;
+  // Errors: unreleased_lock.h. All other locks are released nevertheless.
+  virtual Result<void> release(const Requests& requests, const std::string& owner) = 0;
   // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens
   // do not count.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;

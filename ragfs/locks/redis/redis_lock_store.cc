@@ -332,10 +332,11 @@ std::vector<std::string> RedisLockStore::detach(const Requests& requests, const 
   return unused;
 }
 
-void RedisLockStore::release(const Requests& requests, const std::string& owner) {
+Result<void> RedisLockStore::release(const Requests& requests, const std::string& owner) {
   const std::vector<std::string> unused = detach(requests, owner, /*parked=*/false);
   if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
   finish_parking(requests, owner);
+  return {};
 }
 
 void RedisLockStore::stop_renewing(const Requests& requests, const std::string& owner) {

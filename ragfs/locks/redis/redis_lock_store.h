@@ -43,7 +43,7 @@ class RedisLockStore final : public LockStore {
   // Besides the errors of LockStore::acquire(), returns invalid_argument for a tree lock of `/` or `/local`, whose
   // paths are spread over several Redis hashes.
   LockOutcome acquire(const Requests& requests, const std::string& owner) override;
-  void release(const Requests& requests, const std::string& owner) override;
+  Result<void> release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override { return run_acquire(requests, "", "query"); }
   uint64_t stale_removed() const override { return stale_removed_; }

@@ -40,7 +40,7 @@ TEST_F(RedisLockStoreTest, TreeLockConflictsWithDescendantsAndAncestors) {
   EXPECT_TRUE(try_acquire(theirs_, "/local/a", false, "them")) << "an exact lock covers only its path";
   EXPECT_TRUE(try_acquire(theirs_, "/local/a/dd", true, "them")) << "a sibling with a common prefix";
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), true);
-  ours_.release({{"/local/a/d", true, {}}}, "us");
+  (void)ours_.release({{"/local/a/d", true, {}}}, "us");
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), false);
   EXPECT_TRUE(try_acquire(theirs_, "/local/a/d", false, "them"));
 }
@@ -53,7 +53,7 @@ TEST_F(RedisLockStoreTest, AcquiresBatchAcrossAccountsAtomically) {
   EXPECT_EQ((*conflict)->lock_path, "/local/b/f");
   EXPECT_EQ((*conflict)->owner, "them");
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
-  theirs_.release({{"/local/b/f", false, {}}}, "them");
+  (void)theirs_.release({{"/local/b/f", false, {}}}, "them");
   EXPECT_FALSE(ours_.acquire(both, "us").value());
 }
 
@@ -115,7 +115,7 @@ TEST_F(RedisLockStoreTest, AnotherProcessAdoptsOnce) {
 TEST_F(RedisLockStoreTest, RetriesFailedRelease) {
   ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   server_.pause();
-  ours_.release({{"/local/a/f", false, {}}}, "us");
+  (void)ours_.release({{"/local/a/f", false, {}}}, "us");
   server_.resume();
   ours_.renew_all(Cancellation());
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");

@@ -8,11 +8,13 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/config/field_text.h"
+#include "ragfs/fs/reserved_paths.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/admin/admin_reports.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/tree/openviking_finder.h"
 
 namespace ragfs {
 namespace {
@@ -111,6 +113,21 @@ Result<Json> admin_flush(const AdminCall& call) {
   return reply_if_done(invalidate_upstream_cache(call), "cache is empty");
 }
 
+// Whether `path` is in OpenViking's storage, in an account that does not exist. False if that is unknown.
+bool lacks_account_of(const Instance& instance, const Context& ctx, PathView path) {
+  const Result<Mount> mount = instance.table().mount_of(path);
+  if (!mount || path == mount->path.view()) return false;
+  FileSystem& files = *mount->file_system;
+  // Our own encrypted mounts have a guard file too.
+  const Result<Path> guard = Path::join(PathView(), kStorageGuardName);
+  const bool is_storage = instance.config().is_ov_conf
+                              ? mount->path.text() == kOpenVikingMountPath
+                              : !files.traits().encrypted && files.exists(ctx, *guard).value_or(false);
+  if (!is_storage) return false;
+  const PathView inner = path.relative_to(mount->path);
+  return !files.exists(ctx, PathView::from_normal(inner.text().substr(0, inner.prefix_bytes(1)))).value_or(true);
+}
+
 Result<Json> admin_invalidate(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
   if (!call.instance.table().mount_of(path) && call.instance.table().mounts_below(path).empty()) {
@@ -120,7 +137,10 @@ Result<Json> admin_invalidate(const AdminCall& call) {
   // A missing path is no error, because another program may have removed it.
   const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kLookupTimeoutMs)),
                        .bypass = {.cache = true}};
-  return Json{{"message", "invalidated"}, {"is_missing", !call.instance.fs().exists(lookup, path).value_or(true)}};
+  const bool is_missing = !call.instance.fs().exists(lookup, path).value_or(true);
+  Json reply{{"message", "invalidated"}, {"is_missing", is_missing}};
+  if (is_missing && lacks_account_of(call.instance, lookup, path)) reply["is_account_missing"] = true;
+  return reply;
 }
 
 Result<Json> admin_verify(const AdminCall& call) {

@@ -1,7 +1,8 @@
 #include "ragfs/runtime/setup/lock_advice.h"
 
-#include "ragfs/config/ov_conf.h"
+#include <cerrno>
 
+#include "ragfs/config/ov_conf.h"
 #include "ragfs/runtime/setup/provider_descriptor.h"
 
 namespace ragfs {
@@ -25,7 +26,8 @@ Result<void> check_locks_are_visible(const PathLockConfig& pathlock) {
   return fail(ErrorCode::read_only,
               "OpenViking keeps its path locks in " + pathlock.provider +
                   ", where this program cannot see them. Make the change through OpenViking, or stop the server and "
-                  "use a copy of ov.conf with storage.agfs.pathlock.provider \"filesystem\"");
+                  "use a copy of ov.conf with storage.agfs.pathlock.provider \"filesystem\"",
+              ENOLCK);
 }
 
 }  // namespace ragfs

@@ -3,12 +3,14 @@
 // OpenViking keeps its search results and its access rules (ACLs) in that index, by URI, and only its own commands
 // update it. Search would still return a removed file, and a restricted one would be open under its new name.
 // The command, fsspec, the HTTP server and the FUSE mount call this class. The Python module is OpenViking itself.
-// A path outside OpenViking's storage costs no request besides those that its lock needs.
-// Thread safety: all methods may be called from any thread.
+// Outside OpenViking's storage, a move costs a stat besides the requests of its lock, and the removal of a tree a
+// listing. Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>
 #include <optional>
+#include <set>
+#include <string>
 #include <string_view>
 
 #include "ragfs/context.h"
@@ -26,6 +28,11 @@ enum class IndexRisk : uint8_t { none, stale, lost_acls };
 // because OpenViking then uses their previous version.
 bool enables_acls(std::string_view settings);
 
+// The same for the host's directory of an account. False if this user cannot read its settings.
+bool has_acls_on_host(const std::string& account);
+// Returns the accounts that use ACLs and have the host's `path`, or the target of that link, in their resources.
+std::set<std::string> accounts_with_acls_around(const std::string& path);
+
 class IndexGuard {
  public:
   // `instance` must outlive this object.
@@ -36,6 +43,9 @@ class IndexGuard {
   Result<void> check_removal(const Context& ctx, PathView path, bool recursive) const;
   Result<void> check_move(const Context& ctx, PathView from, PathView to) const;
   Result<void> check_copy(const Context& ctx, PathView from, PathView to) const;
+  // For a copy from or to a path of the host, which can be in OpenViking's storage too.
+  Result<void> check_import(const Context& ctx, const std::string& from, PathView to) const;
+  Result<void> check_export(const Context& ctx, PathView from, const std::string& to) const;
 
   static bool is_refusal(const Error& error);
 

@@ -38,6 +38,8 @@ class OpenVikingLocks final : public ForeignLocks {
   };
   // Returns the innermost storage that find() would return for `request`, if there is one. Errors: as find().
   Result<std::optional<Opened>> storage_of(const Context& ctx, const PathLockRequest& request);
+  // False if OpenViking cannot use the type of storage that `path` is in.
+  bool is_searched(PathView path) { return searchable_mount_of(path) != nullptr; }
   // Returns the locks of the storages that have been found.
   std::vector<std::shared_ptr<PathLocks>> opened() const;
 
