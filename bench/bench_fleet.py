@@ -11,10 +11,13 @@ if it took at least 15 ms, and its process got a reply from the storage in that 
 Each row has its own storage. These rows count minutes 2 to 5:
   steady               one reader
   postgres             one reader, on a database that holds only the files that are read, with 15 ms per round trip
-  dollars              the requests of eight readers that share the two reads a second, at the prices of S3 Standard in
+  eight_readers        the requests of eight readers that share the two reads a second, at the prices of S3 Standard in
                        us-east-1
   real_server          openviking-server, which also gets a message every 5 s and one import
   default_...          the same four rows without `exclusive: true`
+  sessions             one reader without `exclusive: true` and without a writer, which serves the sessions of
+                       fleet_sessions.py. It has read their files a minute before. A request has waited if any of its
+                       calls has.
 These count minutes 2 and 3 of one reader:
   restart              with a cache disk, stopped and started
   new_host             with a Redis that another host has filled
@@ -50,6 +53,7 @@ import time
 from pathlib import Path
 
 from fleet_server import real_server
+from fleet_sessions import CONCURRENT_SESSIONS, TURN_INTERVAL_S, plan_turns, user_key_at
 from fleet_storage import LATENCY_S, PREFIX, UNDELAYED_CLIENT, Bucket, DelayedDatabase, dollars_per_month, key_at
 from harness.database_servers import serve_postgresql
 from harness.hosts import Host
@@ -81,7 +85,7 @@ class Process(Node):
     """A process with the Python module, whose requests to `storage` are those of the client `name`. Thread-safe."""
 
     def __init__(self, storage: Bucket | DelayedDatabase, name: str, exclusive: bool, **settings):
-        self.name, self._lock = name, threading.Lock()
+        self.name, self._storage, self._lock = name, storage, threading.Lock()
         plugin, parameters = storage.mount(name)
         tree = plugin, parameters | ({"exclusive": True} if exclusive else {})
         super().__init__(tree, PYTHONPATH=f"{worker_env()['PYTHONPATH']}:{ROOT / 'bench'}", **settings)
@@ -89,6 +93,12 @@ class Process(Node):
     def run(self, function: str, *arguments):
         with self._lock:
             return self.call("run", "fleet_calls", function, *arguments)
+
+    def has_waited(self, start_s: float, end_s: float) -> bool:
+        """Whether a call between these times has waited for the storage."""
+        return end_s - start_s >= LATENCY_S and any(
+            start_s < reply_s < end_s for reply_s in self._storage.reply_times_s(self.name)
+        )
 
     def memory_mib(self) -> float:
         return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())[1]) / 1024
@@ -135,10 +145,7 @@ class Fleet:
             assert data == GENERATED.data
             self.growth_mib = max(self.growth_mib, round(reader.memory_mib() - initial_mib[reader], 1))
             if at_s >= from_s:
-                waits.append(
-                    end_s - start_s >= LATENCY_S
-                    and any(start_s < reply_s < end_s for reply_s in self.storage.reply_times_s(reader.name))
-                )
+                waits.append(reader.has_waited(start_s, end_s))
         return round(statistics.fmean(waits), 3)
 
     def _write(self, readers: list[Process], writer: Process, seconds: float) -> None:
@@ -168,7 +175,28 @@ def waits_and_cost(stack: contextlib.ExitStack, options, reader_count: int) -> t
 
 def steady(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     waited, cost, stale_reads = waits_and_cost(stack, options, 1)
-    return {"steady_waited": waited, "steady_dollars": cost, "stale_reads": stale_reads}
+    cost_key = "steady_dollars" if options.exclusive else "dollars"
+    return {"steady_waited": waited, cost_key: cost, "stale_reads": stale_reads}
+
+
+def sessions(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    bucket = stack.enter_context(Bucket(options.keys, user_key_at))
+    reader = stack.enter_context(Process(bucket, "reader", exclusive=False))
+    turns = plan_turns(options.keys, 5 * options.minute_s)
+    reader.run("call_all", sorted({call for turn in turns for request in turn for call in request}))
+    time.sleep(options.minute_s)
+    from_s, waits = time.monotonic() + options.minute_s, []
+    schedule = ticks(TURN_INTERVAL_S / CONCURRENT_SESSIONS, 5 * options.minute_s)
+    for at_s, turn in zip(schedule, turns, strict=True):
+        for request in turn:
+            times_s = reader.run("timed_calls", request)
+            if at_s >= options.minute_s:
+                waits.append(any(reader.has_waited(*call_s) for call_s in times_s))
+    requests = [request for request in bucket.requests if request.time_s >= from_s]
+    return {
+        "sessions_waited": round(statistics.fmean(waits), 3),
+        "sessions_dollars": dollars_per_month(requests, time.monotonic() - from_s),
+    }
 
 
 def postgres(stack: contextlib.ExitStack, work: Path, options) -> dict:
@@ -181,7 +209,7 @@ def postgres(stack: contextlib.ExitStack, work: Path, options) -> dict:
     return {"postgres_waited": waited, "stale_reads": fleet.stale_reads}
 
 
-def dollars(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+def eight_readers(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     waited, cost, stale_reads = waits_and_cost(stack, options, 8)
     return {"dollars_8_processes": cost, "waited_8_processes": waited, "stale_reads": stale_reads}
 
@@ -265,10 +293,10 @@ def with_defaults(row):
 
 # The rows of one stage mostly sleep, so they run at the same time.
 STAGES = [
-    [limited_tree, steady, postgres, dollars],
+    [limited_tree, steady, postgres, eight_readers],
     [restart, new_host, after_weekend, after_outside_write],
     [after_import],
-    [with_defaults(row) for row in (steady, postgres, dollars)],
+    [*(with_defaults(row) for row in (steady, postgres, eight_readers)), sessions],
     [real_server],
     [with_defaults(real_server)],
 ]

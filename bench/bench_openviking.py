@@ -3,6 +3,7 @@
 """Compares whole requests to openviking-server with our module and with upstream's; see bench/README.md."""
 
 import argparse
+import contextlib
 import json
 import random
 import signal
@@ -13,6 +14,7 @@ from collections import Counter
 from pathlib import Path
 
 from delayed_s3 import LATENCY_MS
+from openviking_idle import IDLE_SERVERS, IdleCost
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions
 from openviking_servers import VARIANTS, BenchServer, Servers
 from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, print_targets, progress, take_turn
@@ -43,6 +45,7 @@ TARGETS = {
     "local_message": ">= 0.9",
     "local_message_unsynced": ">= 1",
     "idle_cpu_over_upstream": "<= 1",
+    "idle_dollars_over_upstream": "<= 0.5",
     "worst_speedup": ">= 0.9",
     "worst_control_error": "<= 0.05",
 }
@@ -250,8 +253,19 @@ def trace_row(row: Row, backend: str, servers: Servers) -> None:
             print_trace(f"{backend} {row.name} {name} {state}", server, lambda: row.request(server, f"{row.name}0"))
 
 
+def run_s3(rows: list[Row], options) -> tuple[dict, dict]:
+    """Like run_backend(). IDLE_ROW takes 20 minutes, so its own servers wait while the other rows run."""
+    with contextlib.ExitStack() as stack:
+        idle = None
+        if IDLE_ROW in options.rows and {*IDLE_SERVERS} <= {*options.servers} and not options.trace:
+            work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            idle = IdleCost(stack.enter_context(Servers(work, "s3", IDLE_SERVERS, [WARM_TREE])).by_name)
+        results = run_backend("s3", rows, options)[0] if rows else {}
+        return results, idle.result() if idle else {}
+
+
 def run_backend(backend: str, rows: list[Row], options) -> tuple[dict, dict]:
-    """Returns the results of `rows`, and that of IDLE_ROW."""
+    """Returns the results of `rows`, and that of IDLE_ROW on the local disk."""
     names = [name for name in options.servers if backend in VARIANTS[name].backends]
     trees = tree_names(backend, rows, options)
     results = {}
@@ -332,7 +346,8 @@ def summarize(results: dict, idle: dict) -> dict:
         "local_import": (min, ratios("default", backend="local", name="import")),
         "local_message": (min, ratios("default", backend="local", name="session_add_message")),
         "local_message_unsynced": (min, ratios("unsynced", backend="local", name="session_add_message")),
-        "idle_cpu_over_upstream": (max, [idle["over_upstream"]] if idle else []),
+        "idle_cpu_over_upstream": (max, [idle["over_upstream"]] if "over_upstream" in idle else []),
+        "idle_dollars_over_upstream": (max, [idle["dollars_over_upstream"]] if "dollars" in idle else []),
         "worst_speedup": (min, ratios("speedup")),
         "worst_default_speedup": (min, ratios("default")),
         "worst_checked_speedup": (min, ratios("checked") + ratios("paused_checked")),
@@ -349,7 +364,7 @@ def parse_options():
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
     )
     parser.add_argument(
-        "--quick", action="store_true", help="use fewer rounds: about 20 minutes, or 4 with --backends local"
+        "--quick", action="store_true", help="use fewer rounds: about 25 minutes, or 4 with --backends local"
     )
     for option, names in (
         ("backends", ["local", "s3"]),
@@ -383,13 +398,15 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
     rows, results, idle = [row for row in ROWS if row.name in options.rows], {}, {}
     for backend in options.backends:
-        results[backend], its_idle = run_backend(backend, rows, options)
+        results[backend], its_idle = run_s3(rows, options) if backend == "s3" else run_backend(backend, rows, options)
         idle |= its_idle
         if results[backend]:
             print_backend(backend, results[backend])
     if options.trace:
         return
-    if idle:
+    if "dollars" in idle:
+        print_table("s3: dollars a month", {IDLE_ROW: idle["dollars"]})
+    if "cpu_ms_per_s" in idle:
         print_table("local: median milliseconds of CPU time per second", {IDLE_ROW: idle["cpu_ms_per_s"]})
     summary = summarize(results, idle)
     print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))

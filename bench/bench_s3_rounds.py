@@ -16,6 +16,8 @@ By default, the lock files are in the bucket, and the invalidation log is on the
 RAGFS_TEST_OPENVIKING selects a virtual environment with another OpenViking, whose locks need other rounds.
   paused_     after 70 s without a request; the polls of the epoch record count too
   configured_ the user has a user_config.json
+  old_        with `content_revalidate_ms: 60000` and no scans, as in a tree that exceeds them. The server lists 20
+              directories, whose abstracts it has read 70 s before.
 
 The rows with faults have default settings and no delay. A fault is a 500 or a closed connection, and the store may or
 may not have applied the request. MinIO ignores some conditions, such as If-Match on a DELETE. Rows without the prefix
@@ -40,14 +42,14 @@ from pathlib import Path
 from bench_openviking import print_trace
 from delayed_s3 import into_rounds, KEY, SECRET, DelayedBucket
 from fault_rows import FAULT_ROWS, measure_faults
-from harness.config import agfs_config
+from harness.config import HITS, agfs_config
 from harness.delaying_proxy import Request
 from harness.fake_models import FakeModels
 from harness.openviking_environment import RELEASE, Environment
 from harness.openviking_server import s3_storage
 from harness.production_guide import S3, WITH_MODULE_FILE, set_up_files
 from harness.redis_server import RedisServer
-from openviking_rows import RESOURCES, add_message, create_session, import_files, page
+from openviking_rows import RESOURCES, add_message, create_session, import_files, ls, page, write_tree
 from openviking_servers import RESOURCES_PATH, BenchServer, redis_section
 from paired import in_parallel, print_table, print_targets, progress
 
@@ -65,6 +67,7 @@ ROWS = [
     "move",
     *READS,
     "configured_import",
+    "old_ls",
     "replica_message",
     *(f"redis_log_{operation}" for operation in WRITES),
     *"memory_message memory_session memory_import redis_message".split(),
@@ -73,18 +76,21 @@ ROWS = [
 LOCK_PROVIDERS = {"memory": "memory", "redis": "cache", "sqlite": "sqlite"}  # by server; the others have lock files
 REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
 REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
+OLD = "old"  # has no scans, so its entries become old
+OLD_TREES = [f"old{number}" for number in range(5)]
 LIMITS = {"message": 7, "message_requests": 24, "session": 14, "commit": 35, "import": 230}
 if HAS_NEW_LOCKS:
     LIMITS = {"message": 10, "session": 16, "import": 360}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
 TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in LIMITS if key.startswith("message")} | {"move": "<= 600"}
+TARGETS["old_ls"] = "<= 2"
 if HAS_NEW_LOCKS:
     TARGETS |= {"sqlite_message": "<= 3", "sqlite_session": "<= 4", "sqlite_import": "<= 150"}
 
 
 def split_key(key: str) -> tuple[str, str]:
     server, _, operation = key.rpartition("_")
-    return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG, REPLICA) else ("ours", key)
+    return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG, REPLICA, OLD) else ("ours", key)
 
 
 def changes_data(request: Request) -> bool:
@@ -140,6 +146,11 @@ class Subject:
         self.server.requests = self._proxy.requests
         for tree in ("kept", "source"):
             bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
+        if name == OLD:
+            write_tree(work / "resource")
+            bucket.upload(work / "resource", "resource")
+            for tree in OLD_TREES:
+                bucket.clone("resource", f"{name}/{RESOURCES_PATH}/{tree}")
 
     def start(self) -> None:
         self.server.start()
@@ -157,6 +168,7 @@ class Subject:
             "commit": self._commit,
             "import": self._import,
             "move": self._move,
+            "ls": self._old_ls,
         }
         for operation in operations:
             progress(f"{self.name}: {operation}")
@@ -219,6 +231,13 @@ class Subject:
         for _ in range(1 if is_paused else self._repeats):
             time.sleep(PAUSE_S * is_paused)
             self._measure(operation, request)
+
+    def _old_ls(self) -> None:
+        for tree in OLD_TREES:
+            ls(self.server, tree)
+        time.sleep(PAUSE_S)
+        for tree in OLD_TREES:
+            self._measure("ls", functools.partial(ls, self.server, tree))
 
     def _message(self) -> None:
         create_session(self.server, "chat")
@@ -324,6 +343,8 @@ def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: F
             if name == REPLICA:
                 url = stack.enter_context(RedisServer()).url
                 ragfs_config = agfs_config(cache={"provider": "redis", "redis": {"endpoints": [url]}})
+            if name == OLD:
+                ragfs_config = {"python": HITS, **agfs_config(cache={"scan_requests_per_minute": 0})}
             if name == REDIS_LOG:
                 log = {"redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
                 ragfs_config = agfs_config(cache={"coordination": log})

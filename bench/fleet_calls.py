@@ -14,6 +14,23 @@ def timed_read(client, path: str) -> tuple[bytes, float, float]:
     return client.read(path, ctx=ctx), start_s, time.monotonic()
 
 
+def timed_calls(client, calls: list[tuple[str, str]]) -> list[tuple[float, float]]:
+    """Calls each method with its path, and returns the times at which each call began and ended."""
+    times_s = []
+    for method, path in calls:
+        ctx = ctx_of(path)
+        start_s = time.monotonic()
+        result = getattr(client, method)(path, ctx=ctx)
+        times_s.append((start_s, time.monotonic()))
+        assert result, path
+    return times_s
+
+
+def call_all(client, calls: list[tuple[str, str]]) -> None:
+    with ThreadPoolExecutor(READ_THREADS) as pool:
+        list(pool.map(lambda call: timed_calls(client, [call]), calls))
+
+
 def read_all(client, paths: list[str]) -> set[bytes]:
     with ThreadPoolExecutor(READ_THREADS) as pool:
         return set(pool.map(WithContext(client).read, paths))

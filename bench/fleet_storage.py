@@ -35,8 +35,8 @@ def dollars_per_month(requests: list[Request], seconds: float) -> float:
 
 
 class Bucket(SyntheticS3):
-    def __init__(self, keys: int):
-        super().__init__(keys, key_at)
+    def __init__(self, keys: int, layout=key_at):
+        super().__init__(keys, layout)
         self.delay_s = usual_delay_s
 
     def mount(self, client: str) -> tuple[str, dict]:
