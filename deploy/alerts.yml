@@ -79,6 +79,14 @@ groups:
           summary: "{{ $labels.instance }} revalidates every cache hit of {{ $labels.mount }}."
           description: Reads are correct but slow. `ragfs cache stats` shows the cause.
 
+      - alert: RagfsCacheScansBehind
+        expr: ragfs_cache_scans_behind == 1 unless on (job, instance, mount) ragfs_mount_up == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The scans of {{ $labels.instance }} do not cover the reads of {{ $labels.mount }}.
+          description: Reads are correct, but wait for S3. `ragfs doctor` shows the cause and the setting to change.
+
       - alert: RagfsCacheMismatch
         expr: increase(ragfs_cache_outside_change_total[15m]) > 0
         labels: {severity: warning}

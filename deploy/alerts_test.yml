@@ -123,6 +123,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'ragfs_cache_scans_behind{job="ragfs", instance="a", mount="/s3"}', values: 1x39 0x9}
+      - {series: 'ragfs_cache_scans_behind{job="ragfs", instance="a", mount="/down"}', values: 1x50}
+      - {series: 'ragfs_mount_up{job="ragfs", instance="a", mount="/down"}', values: 0x50}
+    alert_rule_test:
+      - {alertname: RagfsCacheScansBehind, eval_time: 29m}
+      - alertname: RagfsCacheScansBehind
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: ragfs, instance: a, mount: /s3, severity: warning}
+            exp_annotations:
+              summary: The scans of a do not cover the reads of /s3.
+              description: Reads are correct, but wait for S3. `ragfs doctor` shows the cause and the setting to change.
+      - {alertname: RagfsCacheScansBehind, eval_time: 41m}
+
+  - interval: 1m
+    input_series:
       - {series: 'ragfs_cache_outside_change_total{job="ragfs", instance="a", mount="/s3"}', values: 0x4 1x40}
       - {series: 'ragfs_cache_outside_change_total{job="ragfs", instance="b", mount="/s3"}', values: 3x40}
     alert_rule_test:

@@ -302,7 +302,7 @@ struct CacheConfig {
   PrefetchSection prefetch;
   bool hot_keys = true;  // track the most frequently read objects
   bool warm_on_start = false;
-  int64_t scan_requests_per_minute = 60;  // S3 listings that revalidate entries in the background; 0 = off
+  int64_t scan_requests_per_minute = 600;  // S3 listings that revalidate entries in the background; 0 = off
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
   CoordinationSection coordination;

@@ -17,12 +17,12 @@ constexpr size_t kMaxRemovalsPerMutation = 128;
 static_assert(3 * kMaxRemovalsPerMutation < kMaxLogObjects);
 
 // Returns nullptr if the mount does not prefetch.
-std::unique_ptr<Prefetcher> make_prefetcher(MountCacheState& mount, CacheCore& core) {
+std::unique_ptr<Prefetcher> make_prefetcher(MountCacheState& mount, CacheCore& core, ReplyChecker& replies) {
   PrefetchExecutor* const executor = core.prefetch_executor();
   if (executor == nullptr || !mount.is_cacheable()) return nullptr;
   if (!Prefetcher::predicts(mount, executor->config()) && !core.config().warm_on_start) return nullptr;
-  return std::make_unique<Prefetcher>(mount, core.clock(), core.tiers(), core.reader(), core.fills(), core.path_hints(),
-                                      *executor);
+  return std::make_unique<Prefetcher>(mount, core.clock(), core.tiers(), core.reader(), core.fills(), replies,
+                                      core.path_hints(), *executor);
 }
 
 }  // namespace
@@ -36,7 +36,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       lock_files_(mount_, core_->reader(), directories_, config.object_locks),
       outside_changes_(mount_, config.on_outside_change),
       replies_(mount_, *core_, directories_, outside_changes_),
-      prefetcher_(make_prefetcher(mount_, *core_)),
+      prefetcher_(make_prefetcher(mount_, *core_, replies_)),
       writes_(mount_, *core_, directories_, lock_files_, prefetcher_.get()),
       verifier_(mount_, core_->reader(), writes_),
       blocks_(std::make_unique<BlockReader>(mount_, core_->tiers(), core_->clock(), core_->fills())),

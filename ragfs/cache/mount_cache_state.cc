@@ -27,8 +27,8 @@ int64_t due_age_ns(const MountCacheConfig& config) {
 }
 
 // Returns the size limit of the hash table of versions that the backend has confirmed. It allows four slots for each S3
-// key that a scan can list: besides its own slot, a key may need slots for its directory, and the table needs free
-// slots.
+// key that scans can list in its lifetime: besides its own slot, a key may need slots for its directory, and the table
+// needs free slots.
 size_t max_confirmation_slots(const MountCacheConfig& config) {
   return std::max(Scanner::max_requests(config) * kKeysPerPage * 4, size_t{1} << 18);
 }
@@ -52,6 +52,7 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       may_be_mapped_(config.may_be_mapped),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       is_long_running_(config.is_long_running),
+      is_openviking_storage_(config.is_openviking_storage),
       omits_directory_check_(config.exclusive || config.is_openviking_storage),
       hard_links_(config.version_probes.file ? std::make_unique<HardLinkCheck>(clock, config.version_probes) : nullptr),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
@@ -72,11 +73,6 @@ void MountCacheState::report_cached(PathView path, ObjectKind kind) const {
 
 [[gnu::noinline]] void MountCacheState::check_later(PathView path, ObjectKind kind) const {
   if (checker_ != nullptr) checker_->add(path, kind);
-}
-
-void MountCacheState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
-  identity_->hot.record_sample(path, kind, reads);
-  if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::used);
 }
 
 }  // namespace ragfs

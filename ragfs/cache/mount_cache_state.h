@@ -8,6 +8,7 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <functional>
 #include <memory>
@@ -88,6 +89,21 @@ class MountCacheState {
   CachePath cache_path(PathView path) const {
     return {*identity_, path, ages_, confirmations_, scanner_, hard_links_.get()};
   }
+  // Like cache_path(), for a read whose content is checked. No scan can save its request, so it starts and earns none.
+  CachePath checked_path(PathView path) const {
+    return {*identity_, path, ages_, confirmations_, nullptr, hard_links_.get()};
+  }
+  // True for the paths that OpenViking polls for as long as it runs (PollingScope): those in the directory `_system` of
+  // the tree or of an account, and the root, which lists the accounts. Every hit calls this, so it tests only two
+  // names.
+  bool is_polled(PathView path) const {
+    constexpr std::string_view kSystem = "/_system/";
+    const std::string_view text = path.text();
+    if (path.is_root()) return is_openviking_storage_;
+    return text.starts_with(kSystem) || text.substr(std::min(text.find('/', 1), text.size())).starts_with(kSystem);
+  }
+  bool is_openviking_storage() const { return is_openviking_storage_; }
+  bool is_long_running() const { return is_long_running_; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
   // False if the configuration forbids caching, or if the backend has no identity.
@@ -142,7 +158,7 @@ class MountCacheState {
 
   // Call this before the mount serves its first call. `scanner` must exist until the mount's last call has returned.
   void set_scanner(ScanListener* scanner) { scanner_ = scanner; }
-  // Tells the scanner, if the mount has one, that this object is now cached, so that later scans cover it.
+  // Tells the scanner, if the mount has one, that this object is now cached, so that scans can keep it valid.
   void report_cached(PathView path, ObjectKind kind) const;
   // Call this before the mount serves its first call. `checker` must exist until the mount's last call has returned.
   void set_checker(BackgroundChecker* checker) { checker_ = checker; }
@@ -161,7 +177,7 @@ class MountCacheState {
   void track_read(PathView path, ObjectKind kind) {  // samples the read, to find the most frequently read paths
     const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
     if (reads != 0) [[unlikely]] {
-      add_hot_key(path, kind, reads);
+      identity_->hot.record_sample(path, kind, reads);
     }
   }
 
@@ -174,8 +190,6 @@ class MountCacheState {
   LatencyHistogram& check_latency() const { return check_latency_; }
 
  private:
-  void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
-
   FileSystem& backend_;
   const CacheClock& clock_;
   const std::shared_ptr<BackendCacheState> identity_;
@@ -183,6 +197,7 @@ class MountCacheState {
   const bool may_be_mapped_;
   const bool tracks_hot_keys_;
   const bool is_long_running_;
+  const bool is_openviking_storage_;
   const bool omits_directory_check_;
   const std::unique_ptr<HardLinkCheck> hard_links_;  // nullptr without MountCacheConfig::version_probes
   const int64_t max_age_ns_;                         // the shorter of `revalidate_ms` and the TTL

@@ -78,7 +78,7 @@ const Section& mount_fields() {
               .range(0, kDayMs, "ms"),
           field("exclusive", &MountConfig::exclusive)
               .help("s3fs and sqlfs: no other program writes this storage. Cached objects older than `revalidate_ms` "
-                    "are then served at once and revalidated afterwards, which saves the periodic scans of a very "
+                    "are then served at once and revalidated afterwards, which saves the scans of a very "
                     "large tree. A change by another program can stay unnoticed for a day. Default: false."),
           field("cached_grep", &MountConfig::cached_grep)
               .help(
@@ -339,7 +339,7 @@ std::vector<Field> cache_policy_fields() {
           .help("Track the most frequently read files and listings for `ragfs cache top` and `cache warm`, and save "
                 "them in state_dir for the next run."),
       field("scan_requests_per_minute", &CacheConfig::scan_requests_per_minute)
-          .help("Average limit on the S3 listings with which a long-running process revalidates cached objects before "
+          .help("Upper limit on the S3 listings with which a long-running process revalidates cached objects before "
                 "they are due. One request covers up to 1,000 keys. 0: no scans.")
           .range(0, 100'000),
       field("warm_on_start", &CacheConfig::warm_on_start)

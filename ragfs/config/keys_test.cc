@@ -62,7 +62,7 @@ const std::vector<Row>& rows() {
       {cache + "negative.names", "[x.md]", "[\"x.md\"]", "[a/b]", "a file name without '/' is expected", ""},
       {cache + "negative.ttl_ms", "500", "500", "50", "50 is not allowed; 0 (off) or 100 to 1000 ms", ""},
       {cache + "hot_keys", "false", "false", "2", "true or false is expected", ""},
-      {cache + "scan_requests_per_minute", "600", "600", "-1", "an integer from 0 to 100000", ""},
+      {cache + "scan_requests_per_minute", "90", "90", "-1", "an integer from 0 to 100000", ""},
       {cache + "warm_on_start", "true", "true", "2", "true or false is expected", ""},
       {cache + "prefetch.enabled", "true", "true", "2", "true or false is expected", ""},
       {cache + "prefetch.concurrency", "4", "4", "0", "an integer from 1 to 64", ""},

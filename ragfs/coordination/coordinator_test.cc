@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 
 #include "ragfs/base/thread.h"
+#include "ragfs/coordination/polling_scope.h"
 #include "tests/support/simulated_tree.h"
 
 namespace ragfs {
@@ -64,6 +65,17 @@ TEST_F(CoordinatorTest, TheEpochLeaseIsKeptUntilTheIdleTimeout) {
   reader.fill();
   sleep_ms(130'000);
   EXPECT_NEAR(reader.record_reads, 102, 2);
+}
+
+TEST_F(CoordinatorTest, PollsDoNotKeepTheEpochLease) {
+  Node& reader = add_node();
+  sleep_ms(100'000);
+  const auto before = reader.record_reads;
+  for (int poll = 0; poll < 10; ++poll, sleep_ms(30'000)) {
+    const PollingScope polling;
+    EXPECT_TRUE(reader->make_current({}));
+  }
+  EXPECT_NEAR(reader.record_reads - before, 15, 5) << "at most one read for each poll, and one every 30 s";
 }
 
 TEST_F(CoordinatorTest, LearningAllIntentsIgnoresTheReadLease) {

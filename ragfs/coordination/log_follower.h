@@ -14,6 +14,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/deferred_wait.h"
+#include "ragfs/coordination/polling_scope.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -53,7 +54,9 @@ class LogFollower {
   // after this call. That is safe, because the view then gets a new floor, which rejects every cache entry whose fill
   // began before this call.
   bool is_current() const noexcept {
-    if (!was_read_.load(std::memory_order_relaxed)) was_read_.store(true, std::memory_order_relaxed);
+    if (!was_read_.load(std::memory_order_relaxed) && !PollingScope::is_active()) {
+      was_read_.store(true, std::memory_order_relaxed);
+    }
     return is_before(current_until_ns_) && is_at_head();
   }
   // True if the log is in shared memory (a ring), all leases are valid, and the view is only slightly behind the ring's
@@ -69,7 +72,7 @@ class LogFollower {
   // Whether this process must revalidate every hit (the mode `revalidate`). Readers then do not try to renew the
   // leases; only the background thread retries.
   bool is_blocked() const { return blocked_.load(); }
-  // Whether is_current() has been called since the last call of this method.
+  // Whether is_current() has been called outside a PollingScope since the last call of this method.
   bool take_was_read() { return was_read_.exchange(false, std::memory_order_relaxed); }
 
   // --- The epoch lease ---

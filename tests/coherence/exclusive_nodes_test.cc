@@ -56,7 +56,7 @@ TEST_F(ExclusiveNodes, ASystemFileThatIsDueStartsNoScan) {
 }
 
 TEST_F(ExclusiveNodes, AnOutsideWriteCostsOneScan) {
-  create_tree(1'000);  // 123 pages, too many for periodic scans
+  create_tree(1'000);  // 123 pages
   read_files(0, 1'000);
   change_and_find(*cached, 0);
   read_twice_a_second(0, 1'000, 20);

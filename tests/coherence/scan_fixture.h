@@ -30,10 +30,16 @@ class ScannedStore final : public FileSystemWrapper {
   const FileSystemTraits& traits() const override { return traits_; }
   bool proves_content(std::string_view, std::string_view) const override { return has_content_hashes; }
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    if (!range.is_not_directory) ++reads_without_hint;
     return counted().read_range(ctx, path, range);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return counted().stat(ctx, path); }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
+    ++version_checks;
+    if (version_delay_ms > 0) {
+      auto& scheduler = static_cast<DeterministicScheduler&>(*Scheduler::current());
+      (void)scheduler.wait_for(this, scheduler.monotonic_ns() + version_delay_ms * kNsPerMs);
+    }
     return counted().version(ctx, path);
   }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
@@ -53,7 +59,10 @@ class ScannedStore final : public FileSystemWrapper {
   }
 
   size_t waits = 0;
-  size_t listings = 0;  // of all threads
+  size_t listings = 0;        // of all threads
+  size_t version_checks = 0;  // likewise
+  int64_t version_delay_ms = 0;
+  size_t reads_without_hint = 0;  // in S3, each of these costs a listing if the file is missing
   bool fails_listings = false;
   bool has_content_hashes = true;
 
@@ -99,13 +108,13 @@ class Scans : public ::testing::Test {
   }
   void restart() {
     cached.reset();
-    core = std::make_shared<CacheCore>(CacheCoreConfig(), provider);
+    core = std::make_shared<CacheCore>(core_config, provider);
     cached = mount();
   }
   std::unique_ptr<CachedFileSystem> mount() {
     config.revalidate_ms = 60'000;
     config.key_lister = lister;
-    config.scan_requests_per_minute = 60;
+    config.scan_requests_per_minute = requests_per_minute;
     return std::make_unique<CachedFileSystem>(store, core, config);
   }
   void sleep_ms(int64_t ms) { (void)scheduler.wait_for(this, scheduler.monotonic_ns() + ms * kNsPerMs); }
@@ -135,6 +144,8 @@ class Scans : public ::testing::Test {
   const std::shared_ptr<ScannedStore> store = std::make_shared<ScannedStore>();
   const std::shared_ptr<SlowKeyLister> lister = std::make_shared<SlowKeyLister>(store, 10);
   const std::shared_ptr<CacheProvider> provider = EmbeddedProvider::create(EmbeddedConfig()).value();
+  int64_t requests_per_minute = 600;
+  CacheCoreConfig core_config;
   MountCacheConfig config;
   std::shared_ptr<CacheCore> core;
   std::unique_ptr<CachedFileSystem> cached;

@@ -108,10 +108,13 @@ def test_short_commands_and_a_budget_of_zero_do_not_scan(sent, cache, tmp_path):
     assert "GET" not in file_requests(sent) and len(file_requests(sent)) == 2 * len(FILES)
 
 
-def test_stats_and_doctor_name_the_setting(sent, tmp_path):
+def test_stats_doctor_and_a_metric_show_that_the_tree_exceeds_the_scans(sent, tmp_path):
     options = configured(tmp_path, {"scan_requests_per_minute": 1}, revalidate_ms=200)
     with Server.of(*options) as server:
-        read(server, FILES)
+        assert 'ragfs_cache_scans_behind{mount="/"} 0' in server.fetch("/metrics")
+        assert wait_until(
+            lambda: read(server, FILES) or 'ragfs_cache_scans_behind{mount="/"} 1' in server.fetch("/metrics")
+        )
         for command in ("stats", "doctor"):
             assert wait_until(lambda: "raise cache.scan_requests_per_minute" in ragfs(*options, command).stdout)
         assert wait_until(lambda: "exclusive: true" in ragfs(*options, "doctor").stdout)

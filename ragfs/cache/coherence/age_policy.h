@@ -24,6 +24,8 @@ class AgePolicy {
 
   const CacheClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
+  // True if at least half of the time has passed for which a read at `time_ns` is recent.
+  bool is_aging(int64_t time_ns) const { return clock_.has_age(time_ns, revalidate_ns_ / 2); }
   // Decides from its age whether the entry of `path` that was read at `time_ns` needs a revalidation. Returns `valid`,
   // `revalidate_after_serving` or `revalidate_before_serving`.
   Validity classify(PathView path, int64_t time_ns) const {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/coordination/polling_scope.h"
+
 namespace ragfs {
 
 CachePath::Renewal CachePath::renew_leases(Deadline deadline) const {
@@ -12,7 +14,7 @@ CachePath::Renewal CachePath::renew_leases(Deadline deadline) const {
 
 void CachePath::skip_lease_wait() const {
   if (renewal_ || !backend->coordinator->needs_epoch_lease()) return;
-  backend->coordinator->keep_epoch_lease();
+  if (!PollingScope::is_active()) backend->coordinator->keep_epoch_lease();
   renewal_.emplace(Renewal{.is_current = false, .waited = false});
 }
 

@@ -133,7 +133,7 @@ class CachePath {
   // These four point to objects of the mount. They are nullptr if the path belongs to no mount.
   const AgePolicy* ages = nullptr;
   Confirmations* confirmations = nullptr;
-  ScanListener* scanner = nullptr;      // also nullptr if the mount does not scan
+  ScanListener* scanner = nullptr;      // also nullptr if the mount does not scan, or scans cannot help the call
   HardLinkCheck* hard_links = nullptr;  // also nullptr unless the mount is a watched local directory
 
  private:

@@ -56,6 +56,14 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
   return validity != Validity::valid && !at.confirmations->empty();
 }
 
+// A reader that has waited renews its entry, so its next reads do not use the page that it has started. That page must
+// be listed again all the same, or the entry and its confirmation would expire together.
+inline void note_valid_hit(const CachePath& at, ObjectKind kind, Validity validity, int64_t filled_at_ns) {
+  if (at.scanner != nullptr && validity == Validity::valid && at.ages->is_aging(filled_at_ns)) {
+    at.confirmations->note_demand(at, kind);
+  }
+}
+
 // True if a write through another hard link may have outdated an entry that the log finds valid.
 inline bool may_hide_linked_write(const CachePath& at, const Bytes& object, int64_t filled_at_ns, bool may_block) {
   return at.hard_links != nullptr && !at.hard_links->is_recent(at.path, object.view(), filled_at_ns, may_block);
@@ -67,11 +75,11 @@ inline bool may_hide_linked_write(const CachePath& at, const Bytes& object, int6
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
-  const bool is_shared_reason =
-      entry.validity == Validity::revalidate_before_serving
-          ? at.ages->is_expired(info.filled_at_ns)
-          : CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed;
-  if (is_shared_reason) at.scanner->report(at.path, info.kind, ScanListener::Event::needs_revalidation);
+  if (entry.validity == Validity::revalidate_before_serving) {
+    if (at.ages->is_expired(info.filled_at_ns)) at.scanner->report(at.path, info.kind, ScanListener::Event::too_old);
+  } else if (CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed) {
+    at.scanner->report(at.path, info.kind, ScanListener::Event::below_floor);
+  }
 }
 
 // True if the result from the near cache (the local copies of a remote provider's entries) is final, so that the
@@ -94,7 +102,8 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
   return validate_entry(at, header, std::max(at.view().check(id, stamp), above));
 }
 
-Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
+Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry,
+                                         bool is_read) const {
   // A confirmation records that an entry's version was still current at a later stamp. Look for one even if the log
   // reports a listing as changed. In an object store, a write invalidates the listings of all its ancestors, although
   // most of those listings stay the same.
@@ -113,6 +122,7 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
   if (!rule_enabled(Rule::kConfirmationStamp)) confirmed = Validity::valid;
   if (is_servable(confirmed)) {
     if (at.confirmations->needs_access_check(at, entry.info)) confirmed = Validity::revalidate_after_serving;
+    if (is_read) at.confirmations->note_use(at, renewed.kind);
     entry.info = renewed;
     return confirmed;
   }
@@ -126,7 +136,7 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
                                                     PeekedHeader& header) const {
   std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), false);
   if (!entry) return Validity::unconfirmed;
-  validity = apply_confirmation(at, validity, *entry);
+  validity = apply_confirmation(at, validity, *entry, /*is_read=*/true);
   copy_stamp_and_age(entry->info, header);
   return validity;
 }
@@ -159,6 +169,7 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   if (!peek_header(object.view(), kind, at.backend->identity_hash, at.path.text(), header)) return false;
   if (header.expires_at_ns != 0) return false;
   validity = validate(at, object_id_of(key_hash, kind), object, header);
+  note_valid_hit(at, kind, validity, header.filled_at_ns);
   if (may_need_confirmation(at, validity)) validity = try_confirm(at, validity, object, header);
   if (!is_servable(validity) || may_hide_linked_write(at, object, header.filled_at_ns, /*may_block=*/false))
     return false;
@@ -201,7 +212,8 @@ bool CacheReader::is_certain_miss(const CachePath& at, ObjectKind kind) {
 
 CacheReader::Query CacheReader::make_query(const CachePath& at, ObjectKind kind, Deadline deadline,
                                            NearCopy near_copy) const {
-  return {at, kind, tiers_.key(at, kind), deadline, at.make_current(deadline), near_copy};
+  return {
+      at, kind, tiers_.key(at, kind), deadline, at.make_current(deadline), near_copy, near_copy != NearCopy::prefetch};
 }
 
 std::optional<CacheHit> CacheReader::decode(const Query& query, Tier tier, GetResult fetched) {
@@ -218,7 +230,10 @@ std::optional<CacheHit> CacheReader::decode(const Query& query, Tier tier, GetRe
     return CacheHit{std::move(object), *decoded, validate_entry(query.at, decoded->info, unknown)};
   }
   Validity validity = validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info);
-  if (may_need_confirmation(query.at, validity)) validity = apply_confirmation(query.at, validity, *decoded);
+  if (query.is_read) note_valid_hit(query.at, query.kind, validity, decoded->info.filled_at_ns);
+  if (may_need_confirmation(query.at, validity)) {
+    validity = apply_confirmation(query.at, validity, *decoded, query.is_read);
+  }
   if (is_servable(validity) &&
       may_hide_linked_write(query.at, object, decoded->info.filled_at_ns, /*may_block=*/true)) {
     validity = Validity::revalidate_before_serving;
@@ -313,7 +328,8 @@ std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> ke
 
 std::optional<CacheHit> CacheReader::peek(const CachePath& at, ObjectKind kind, Reach reach, Deadline deadline) {
   if (reach == Reach::memory && !(tiers_.has_memory_tier() && tiers_.may_hold_in_memory(at, kind))) return std::nullopt;
-  const Query query = make_query(at, kind, deadline, NearCopy::no);
+  Query query = make_query(at, kind, deadline, NearCopy::no);
+  query.is_read = false;
   const auto unless_rejected = [&](Tier tier, GetResult fetched) {
     std::optional<CacheHit> entry = decode(query, tier, std::move(fetched));
     if (entry && !is_servable(entry->validity) && !needs_revalidation(entry->validity)) entry.reset();

@@ -81,6 +81,7 @@ class CacheReader {
     Deadline deadline;
     bool is_current;  // true if the view of the log is up to date for this call
     NearCopy near_copy;
+    bool is_read;  // false if the caller only inspects the entry
   };
 
   // Validates the entry in `object`. The view of the log must be current. `Header` is PeekedHeader or EnvelopeInfo.
@@ -89,8 +90,8 @@ class CacheReader {
 
   // `validity` is the result of validating `entry`. If the backend has confirmed the entry's version since it was
   // stored (confirmations.h), this gives `entry` the stamp and the age of that confirmation. Returns the new validity.
-  // The copy in the provider is not changed.
-  Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const;
+  // The copy in the provider is not changed. With `is_read`, the confirmation counts as used.
+  Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry, bool is_read) const;
   // Gives `header` a newer stamp and age if the backend has confirmed the entry's version since the entry was stored,
   // and returns the new validity. This is apply_confirmation() for non-blocking lookups.
   Validity try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;

@@ -12,13 +12,17 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/coordination/polling_scope.h"
 
 namespace ragfs {
 namespace {
 
 constexpr int64_t kRacyNs = 2'000'000'000;
 constexpr size_t kMaxSlotProbes = 32;
-constexpr uint64_t kSlotUsedFlag = 1;
+// A scan sets these flags in a slot. report() clears each one when it reports the event of the same name.
+constexpr uint64_t kReportUsed = 1;
+constexpr uint64_t kReportAging = 2;
+constexpr uint64_t kSlotFlags = kReportUsed | kReportAging;
 // If a file was cached right after a change (is_racy()), an unchanged version does not prove that its content is
 // unchanged. A separate slot records that the backend has verified the content of such an entry. The key of that slot
 // has this value in place of an ObjectKind.
@@ -28,12 +32,12 @@ constexpr uint64_t kAccessProof = 0x101;
 // Likewise for the slot that records the last check of a file's content.
 constexpr uint64_t kContentCheck = 0x102;
 
-// Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotUsedFlag cleared.
+// Returns the key of an object in the table. It is never 0, which means an empty slot, and has kSlotFlags cleared.
 uint64_t confirmation_id(const CachePath& at, uint64_t kind) {
-  return (mix64(at.absence_id() + kind) | 2) & ~kSlotUsedFlag;
+  return (mix64(at.absence_id() + kind) | 4) & ~kSlotFlags;
 }
 
-size_t probe_index(uint64_t id, size_t probe, size_t slots) { return ((id >> 2) + probe) & (slots - 1); }
+size_t probe_index(uint64_t id, size_t probe, size_t slots) { return ((id >> 3) + probe) & (slots - 1); }
 
 uint64_t slot_checksum(uint64_t id, uint64_t version_hash, const ReadStart& start) {
   uint64_t checksum = id;
@@ -57,7 +61,7 @@ struct Confirmations::Slot {
   std::atomic<uint64_t> position;
   std::atomic<int64_t> time_ns;
 
-  uint64_t id() const { return flagged_id & ~kSlotUsedFlag; }
+  uint64_t id() const { return flagged_id & ~kSlotFlags; }
 };
 
 Confirmations::Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots, bool checks_access)
@@ -132,34 +136,55 @@ std::optional<ReadStart> Confirmations::find_check(const CachePath& at, uint64_t
   return find_id(confirmation_id(at, kContentCheck), version_hash, at.view().now().epoch);
 }
 
-std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const {
+Confirmations::Slot* Confirmations::find_slot(uint64_t id) const {
   const std::span<Slot> table = current_table();
   for (size_t probe = 0; probe < kMaxSlotProbes && !table.empty(); ++probe) {
     Slot& slot = table[probe_index(id, probe, table.size())];
+    if (slot.id() == id) return &slot;
     if (slot.id() == 0) break;
-    if (slot.id() != id) continue;
-    const ReadStart start{{epoch, slot.position}, slot.time_ns};
-    if (slot.checksum != slot_checksum(id, version_hash, start) || ages_.is_expired(start.time_ns)) break;
-    if ((slot.flagged_id & kSlotUsedFlag) == 0) slot.flagged_id |= kSlotUsedFlag;
-    return start;
   }
-  return std::nullopt;
+  return nullptr;
 }
 
-Confirmations::Added Confirmations::add(const CachePath& at, ObjectKind kind, uint64_t version_hash,
-                                        const ReadStart& start) {
+std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const {
+  const Slot* const slot = find_slot(id);
+  if (slot == nullptr) return std::nullopt;
+  const ReadStart start{{epoch, slot->position}, slot->time_ns};
+  if (slot->checksum != slot_checksum(id, version_hash, start) || ages_.is_expired(start.time_ns)) return std::nullopt;
+  return start;
+}
+
+void Confirmations::report(const CachePath& at, ObjectKind kind, bool was_used) const {
+  Slot* const slot = at.scanner == nullptr ? nullptr : find_slot(confirmation_id(at, static_cast<uint64_t>(kind)));
+  if (slot == nullptr || (slot->flagged_id & kSlotFlags) == 0 || PollingScope::is_active()) return;
+  const auto take = [&](uint64_t flag) {
+    return (slot->flagged_id & flag) != 0 && (slot->flagged_id.fetch_and(~flag) & flag) != 0;
+  };
+  if (was_used && take(kReportUsed)) at.scanner->report(at.path, kind, ScanListener::Event::confirmation_used);
+  if (ages_.is_aging(slot->time_ns) && take(kReportAging)) {
+    at.scanner->report(at.path, kind, ScanListener::Event::confirmation_aging);
+  }
+}
+
+bool Confirmations::add(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
   return add_id(confirmation_id(at, static_cast<uint64_t>(kind)), version_hash, start);
 }
 
-Confirmations::Added Confirmations::add_id(uint64_t id, uint64_t version_hash, const ReadStart& start) {
+void Confirmations::add_scanned(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
+  add_id(confirmation_id(at, static_cast<uint64_t>(kind)), version_hash, start, kSlotFlags);
+}
+
+bool Confirmations::add_id(uint64_t id, uint64_t version_hash, const ReadStart& start, uint64_t flags) {
   const MutexLock lock(mutex_);
   Slot* slot = slot_for(current_table(), id);
   while (slot == nullptr && grow()) slot = slot_for(current_table(), id);
-  if (slot == nullptr) return Added::no_space;
+  if (slot == nullptr) return false;
   slot->checksum = slot_checksum(id, version_hash, start);
   slot->position = start.stamp.position;
   slot->time_ns = start.time_ns;
-  return slot->flagged_id.exchange(id) == (id | kSlotUsedFlag) ? Added::used : Added::unused;
+  // Keep the flags of the same object, because the scanner still has to learn that readers use its page.
+  slot->flagged_id = (slot->id() == id ? slot->flagged_id.load() : id) | flags;
+  return true;
 }
 
 Confirmations::Slot* Confirmations::slot_for(std::span<Slot> table, uint64_t id) const {

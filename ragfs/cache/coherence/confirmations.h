@@ -52,14 +52,16 @@ class Confirmations {
 
   bool empty() const { return table_count_.load(std::memory_order_relaxed) == 0 && bulk_.empty(); }
 
-  // The result of add().
-  // - `no_space`: nothing was recorded.
-  // - `used`: the version was recorded, and find() had returned the object's previous record at least once.
-  // - `unused`: the version was recorded, and the object had no previous record that find() had returned.
-  enum class Added : uint8_t { no_space, unused, used };
   // Records that the backend read that began at `start` has found a version of the object. This replaces the object's
-  // previous record. `version_hash` is hash64() of the version.
-  Added add(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
+  // previous record. `version_hash` is hash64() of the version. Returns false if there is no space.
+  bool add(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
+  // Like add(), for a version that a scan has listed.
+  void add_scanned(const CachePath& at, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
+  // These two tell `at.scanner` about the first read after each add_scanned() that gives it a reason. The other calls
+  // take no lock. note_use() means that the confirmation has saved a request. note_demand() means only that the object
+  // is being read, which is a reason to renew a confirmation that has begun to age.
+  void note_use(const CachePath& at, ObjectKind kind) const { report(at, kind, /*was_used=*/true); }
+  void note_demand(const CachePath& at, ObjectKind kind) const { report(at, kind, /*was_used=*/false); }
   // Call this before a scan of the whole tree begins. Discards the versions that add_bulk() has recorded, and makes
   // `start` the stamp and time of those that it records later. These must come from backend reads that begin after
   // `start`.
@@ -94,7 +96,9 @@ class Confirmations {
   std::span<Slot> current_table() const;
   std::optional<ReadStart> find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const;
   std::optional<ReadStart> find_bulk(uint64_t id, uint64_t version_hash, uint64_t epoch) const;
-  Added add_id(uint64_t id, uint64_t version_hash, const ReadStart& start);
+  bool add_id(uint64_t id, uint64_t version_hash, const ReadStart& start, uint64_t flags = 0);
+  Slot* find_slot(uint64_t id) const;
+  void report(const CachePath& at, ObjectKind kind, bool was_used) const;
   // The slot that holds `id`, or else a free one; nullptr if there is neither.
   Slot* slot_for(std::span<Slot> table, uint64_t id) const;
   bool grow() RAGFS_REQUIRES(mutex_);

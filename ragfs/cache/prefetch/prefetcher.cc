@@ -17,6 +17,7 @@ constexpr std::string_view kOverview = ".overview.md";
 constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for this long counts as waste
 constexpr uint64_t kMinHotReads = 2;       // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
+constexpr int64_t kMaxRevalidationWaitMs = 1'000;
 // The listings of up to this many directories are prefetched on each side of the directory whose files are being read.
 constexpr size_t kListingsAhead = 2;
 
@@ -43,12 +44,13 @@ size_t find_name(std::string_view text, std::string_view name) {
 }  // namespace
 
 Prefetcher::Prefetcher(MountCacheState& mount, const CacheClock& clock, CacheTiers& tiers, CacheReader& reader,
-                       FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor)
+                       FillCoordinator& fills, ReplyChecker& replies, PathHints& hints, PrefetchExecutor& executor)
     : mount_(mount),
       clock_(clock),
       tiers_(tiers),
       reader_(reader),
       fills_(fills),
+      replies_(replies),
       hints_(hints),
       executor_(executor),
       predicts_(predicts(mount, executor.config())),
@@ -392,6 +394,11 @@ bool Prefetcher::is_futile(const Item& item) {
   return !entry || entry->is_dir() || entry->size > mount_.policy().config().max_file_size_bytes;
 }
 
+bool Prefetcher::is_ready(const CachePath& target, ObjectKind kind) {
+  const std::optional<CacheHit> entry = reader_.peek(target, kind, Reach::memory, Deadline::never());
+  return entry && is_servable(entry->validity);
+}
+
 // The files and listings that a prefetch task must look up in the cache. All three members have one element for each of
 // them.
 struct Prefetcher::Candidates {
@@ -406,9 +413,7 @@ void Prefetcher::select_candidates(const std::vector<Item>& items, Candidates& c
     if (candidates.items.size() >= limit) break;
     if (!may_read(item.path, item.kind)) continue;
     const CachePath& target = candidates.targets.emplace_back(mount_.cache_path(item.path));
-    // Skip an entry that is probably in memory, without looking it up. If it is in fact absent or invalid, the only
-    // consequence is that it is not prefetched.
-    if (tiers_.may_hold_in_memory(target, item.kind) || is_futile(item)) {
+    if (is_ready(target, item.kind) || is_futile(item)) {
       candidates.targets.pop_back();
       continue;
     }
@@ -423,9 +428,7 @@ std::vector<Prefetcher::Item> Prefetcher::select_missing(const Candidates& candi
   std::vector<Item> missing;
   for (size_t i = 0; i < candidates.items.size(); ++i) {
     const Item& item = *candidates.items[i];
-    // Do not prefetch an entry that is cached but needs revalidation. Its next reader revalidates it, and reads the
-    // file only if it has changed.
-    if (found[i].hit || found[i].unconfirmed) {
+    if (found[i].hit) {
       // The lookup may have copied the entry from a remote provider to the near cache in this process's memory. Count
       // that as a prefetch, because it saves a later reader the round trip to the provider.
       if (found[i].copied_to_near) count_fill(item, found[i].hit->envelope.payload.size());
@@ -433,7 +436,13 @@ std::vector<Prefetcher::Item> Prefetcher::select_missing(const Candidates& candi
     }
     if (missing.size() >= limit) break;
     if (item.kind == ObjectKind::file && reader_.is_known_absent(candidates.targets[i], deadline)) continue;
+    const bool is_old_file = item.kind == ObjectKind::file && found[i].unconfirmed;
+    // A valid listing of the directory revalidates its files without a request (ReadPath::listed_version()).
+    const bool is_listed = is_old_file && mount_.backend().traits().guarantees.listings_include_versions &&
+                           is_ready(mount_.cache_path(item.path.view().parent()), ObjectKind::listing);
+    if (is_listed) continue;
     missing.push_back(item);
+    if (is_old_file) missing.back().old = found[i].unconfirmed;
   }
   return missing;
 }
@@ -469,9 +478,34 @@ void Prefetcher::read_remaining(Reads& reads) {
     const Item& item = reads.items[i];
     const CachePath target = mount_.cache_path(item.path);
     // Test again whether the entry is still needed, because a reader may have cached it since the lookup.
-    if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target, item.kind)) continue;
-    (void)read_item(item, target);
+    if (!may_read(item.path, item.kind) || is_ready(target, item.kind)) continue;
+    if (item.old) {
+      revalidate_item(item, target);
+    } else {
+      (void)read_item(item, target);
+    }
   }
+}
+
+void Prefetcher::revalidate_item(const Item& item, const CachePath& target) {
+  auto running = revalidations_.enter(revalidation_key(item.path), Stamp(), clock_.now_ns(), INT64_MAX,
+                                      [](Stamp /*stamp*/) { return true; });
+  if (!running.lead) return;
+  const Result<Revalidation> checked = replies_.revalidate(Context(), target, *item.old);
+  if (!checked) {
+    count(CacheCounter::prefetch_failed);
+  } else if (*checked == Revalidation::renewed) {
+    count_fill(item, item.old->envelope.payload.size());
+  } else if (*checked == Revalidation::rejected && item.old->has_content()) {
+    // Use a new CachePath, so that the fill's stamp includes the mark that the revalidation has appended.
+    (void)read_item(item, mount_.cache_path(item.path));
+  }
+  running.lead->publish(true);
+}
+
+bool Prefetcher::await_revalidation(PathView path, Deadline deadline) {
+  const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(kMaxRevalidationWaitMs));
+  return revalidations_.await_present_flight(revalidation_key(path), until) != nullptr;
 }
 
 bool Prefetcher::read_item(const Item& item, const CachePath& target) {

@@ -16,6 +16,7 @@
 // By default, only abstracts and siblings are prefetched, and only from remote backends
 // (PrefetchConfig::defaults_only). Prefetches are ordinary fills, but count neither as hits nor as misses. Until a
 // prefetched entry is read, it is among the first to be evicted (store/memory/s3_fifo.h).
+// A cached file that needs a revalidation gets one instead of a fill, so an old cache is no slower than an empty one.
 // Each prefetched entry is tracked. It counts as *used* when it is read, and as *waste* if it is changed or evicted
 // first, or stays unread for too long. A kind of prediction whose entries are rarely used is suspended
 // (prefetch_yield.h).
@@ -36,6 +37,7 @@
 #include "ragfs/cache/prefetch/sibling_reads.h"
 #include "ragfs/cache/prefetch/unread_prefetches.h"
 #include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/read/reply_checker.h"
 #include "ragfs/cache/stats/path_hints.h"
 
 namespace ragfs {
@@ -43,7 +45,7 @@ namespace ragfs {
 class Prefetcher {
  public:
   Prefetcher(MountCacheState& mount, const CacheClock& clock, CacheTiers& tiers, CacheReader& reader,
-             FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor);
+             FillCoordinator& fills, ReplyChecker& replies, PathHints& hints, PrefetchExecutor& executor);
   // Waits for running tasks.
   ~Prefetcher();
   Prefetcher(const Prefetcher&) = delete;
@@ -68,6 +70,8 @@ class Prefetcher {
     }
   }
   void on_miss(PathView path, bool may_trigger);
+  // Waits for a running revalidation of the file by a prefetch, but for at most a second. Returns false if none runs.
+  bool await_revalidation(PathView path, Deadline deadline);
   // These two methods report a hit and a miss of a listing, and start no prefetch. A miss of a prefetched listing means
   // that it was changed or evicted before its first read.
   void on_listing_hit(PathView path);
@@ -116,6 +120,7 @@ class Prefetcher {
     ObjectKind kind = ObjectKind::file;
     Reason reason = Reason::warm;
     bool marked = false;  // if true, a read of this file starts the prefetch of further files of its directory
+    std::optional<CacheHit> old = std::nullopt;  // the cached file, if it only needs a revalidation
   };
   struct Listed {
     Path directory;
@@ -188,6 +193,11 @@ class Prefetcher {
   void read_remaining(Reads& reads);
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
   bool is_futile(const Item& item);
+  // True if this process's memory has an entry that a reader could use without a request.
+  bool is_ready(const CachePath& target, ObjectKind kind);
+  // Revalidates `item.old`, and reads the file if it has changed.
+  void revalidate_item(const Item& item, const CachePath& target);
+  static FlightKey revalidation_key(PathView path) { return {id_of(path, ObjectKind::file), 0, path.text()}; }
   // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
   bool read_item(const Item& item, const CachePath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
@@ -213,6 +223,7 @@ class Prefetcher {
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
+  ReplyChecker& replies_;
   // Holds the value 1 for the hint_key() of each entry that a prefetch has found missing, unreadable or too large.
   PathHints& hints_;
   PrefetchExecutor& executor_;
@@ -226,7 +237,8 @@ class Prefetcher {
   PrefetchYield yield_;
   SequentialReads sequences_;
   SiblingReads siblings_;
-  std::atomic<int64_t> swept_ms_{0};  // when expire_unread() last went through unread_
+  InflightTable<bool> revalidations_;  // only their ends matter, because a reader then looks up the entry again
+  std::atomic<int64_t> swept_ms_{0};   // when expire_unread() last went through unread_
 };
 
 }  // namespace ragfs

@@ -43,6 +43,12 @@ class BatchReader::Lookups {
     keys_.push_back({&targets_.emplace_back(mount_.cache_path(path)), kind});
     return keys_.size() - 1;
   }
+  // Use this instead of add() for a file whose content must be checked.
+  size_t add_checked(PathView path) {
+    keys_.push_back({&targets_.emplace_back(mount_.checked_path(path)), ObjectKind::file});
+    targets_.back().skip_lease_wait();
+    return keys_.size() - 1;
+  }
   void run(CacheReader& reader, Deadline deadline) {
     if (!keys_.empty()) results_ = reader.lookup_many(keys_, deadline);
   }
@@ -95,8 +101,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::file)) {
       for_backend.push_back(i);
     } else if (reads_.needs_check(paths[i], purpose)) {
-      slots[i] = lookups.add(paths[i], ObjectKind::file);
-      lookups.target(slots[i]).skip_lease_wait();
+      slots[i] = lookups.add_checked(paths[i]);
     } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
       serve(i, *std::move(payload), /*waited=*/false);
     } else {

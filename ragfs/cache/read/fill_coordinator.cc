@@ -417,8 +417,7 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
   const bool is_checked = mount.checks_content(target.path);
   const bool keeps_fill_time = source == ObjectKind::listing && (confirmations.checks_access() || is_checked);
   if (is_checked && source == ObjectKind::file) confirmations.add_check(target, version_hash, fill);
-  if ((is_on_disk || keeps_fill_time) &&
-      confirmations.add(target, ObjectKind::file, version_hash, fill) != Confirmations::Added::no_space) {
+  if ((is_on_disk || keeps_fill_time) && confirmations.add(target, ObjectKind::file, version_hash, fill)) {
     if (source == ObjectKind::file) confirmations.add_access(target, fill);
     return true;
   }

@@ -48,7 +48,9 @@ std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path
     entry.known_path_stamp = old->known_path_stamp;
     entry.is_key = old->is_key;
   }
-  return is_valid(path, entry) ? std::optional(std::move(entry)) : std::nullopt;
+  if (!is_valid(path, entry)) return std::nullopt;
+  directory.confirmations->note_use(directory, ObjectKind::subtree);
+  return entry;
 }
 
 std::optional<KnownDirectories::Found> KnownDirectories::look_up(PathView path) {

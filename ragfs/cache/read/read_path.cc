@@ -9,6 +9,7 @@
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/prefetcher.h"
+#include "ragfs/coordination/polling_scope.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/fs/names.h"
 
@@ -42,6 +43,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
 }
 
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  const PollingScope polling(mount_.is_polled(path));
   const ReadPurpose purpose = range.expected_version.empty() ? ReadPurpose::content : ReadPurpose::known_version;
   if (!ctx.bypass.cache && mount_.may_hit(path)) {
     std::optional<CacheHit> hit =
@@ -54,6 +56,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size,
                                         ReadPurpose purpose) {
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
+  const PollingScope polling(mount_.is_polled(path));
   std::optional<Bytes> data =
       needs_check(path, purpose)
           ? try_find_checked(path).transform([](CacheHit hit) { return std::move(hit).payload(); })
@@ -66,13 +69,12 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
 
 Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range,
                                             ReadPurpose purpose) {
-  const CachePath target = mount_.cache_path(path);
+  const PollingScope polling(mount_.is_polled(path));
+  const bool is_checked = needs_check(path, purpose);
+  const CachePath target = is_checked ? mount_.checked_path(path) : mount_.cache_path(path);
   if (!mount_.serves(path, ObjectKind::file)) return read_uncached(ctx, target, range);
-  if (ctx.bypass.cache) {
-    mount_.counters().add(CacheCounter::bypass);
-    return ranges_.load(ctx, target, range);
-  }
-  if (needs_check(path, purpose)) {
+  if (ctx.bypass.cache) return read_bypassing(ctx, target, range);
+  if (is_checked) {
     target.skip_lease_wait();
     const bool is_miss = reader_.is_certain_miss(target, ObjectKind::file);
     LookupResult lookup = is_miss ? LookupResult() : reader_.lookup(target, ObjectKind::file, ctx.deadline);
@@ -92,6 +94,21 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
 
   count_miss(path, /*triggers_prefetch=*/true);
   return ranges_.load(ctx, target, range);
+}
+
+// In an object store, a missing file costs a listing, which only decides between not_found and is_a_directory. For a
+// polled file, the cached listing of an ancestor decides that instead, and does so for its missing siblings too. The
+// file itself is always requested.
+Result<FileContent> ReadPath::read_bypassing(const Context& ctx, const CachePath& target, ReadRange range) {
+  mount_.counters().add(CacheCounter::bypass);
+  const bool is_poll = mount_.is_openviking_storage() && mount_.is_long_running() && mount_.is_polled(target.path);
+  if (!is_poll || !mount_.backend().traits().has_prefix_directories()) return ranges_.load(ctx, target, range);
+  Context cached = ctx;
+  cached.bypass.cache = false;
+  range.is_not_directory = ancestors_.find_absence(cached, target) != Absence::unproven;
+  Result<FileContent> content = ranges_.load(ctx, target, range);
+  if (!content && content.error().code == ErrorCode::not_found) ancestors_.on_not_found(cached, target);
+  return content;
 }
 
 Result<FileContent> ReadPath::read_checked(const Context& ctx, const CachePath& target, const ReadRange& range,
@@ -116,7 +133,7 @@ Result<FileContent> ReadPath::read_checked(const Context& ctx, const CachePath& 
 }
 
 std::optional<CacheHit> ReadPath::try_find_checked(PathView path) {
-  const CachePath target = mount_.cache_path(path);
+  const CachePath target = mount_.checked_path(path);
   std::optional<CacheHit> hit = reader_.try_lookup(target, ObjectKind::file);
   if (hit && !checks_.is_checked(target, *hit)) hit.reset();
   return hit;
@@ -236,9 +253,18 @@ ReadPath::Found ReadPath::find(const Context& ctx, const CachePath& target, Obje
 }
 
 ReadPath::Found ReadPath::accept(const Context& ctx, const CachePath& target, LookupResult lookup) {
+  const bool waited = await_prefetch(ctx, target, lookup);
   if (lookup.unconfirmed) return revalidate(ctx, target, *std::move(lookup.unconfirmed));
   if (lookup.hit) mount_.on_served(target.path, *lookup.hit);
-  return {std::move(lookup.hit), target.waited_for_lease()};
+  return {std::move(lookup.hit), waited || target.waited_for_lease()};
+}
+
+bool ReadPath::await_prefetch(const Context& ctx, const CachePath& target, LookupResult& lookup) {
+  const bool is_old_file = lookup.unconfirmed && lookup.unconfirmed->envelope.info.kind == ObjectKind::file;
+  if (!is_old_file || prefetcher_ == nullptr) return false;
+  if (!prefetcher_->await_revalidation(target.path, ctx.deadline)) return false;
+  lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  return true;
 }
 
 ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target, CacheHit entry) {
@@ -303,6 +329,7 @@ bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, bool wai
 
 bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   if (call == ReadCall::read && mount_.checks_content(path)) return false;
+  const PollingScope polling(mount_.is_polled(path));
   if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(mount_.cache_path(path))) return false;
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
   return true;
@@ -335,6 +362,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
     if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
     return entries;
   }
+  const PollingScope polling(mount_.is_polled(path));
   // Ignore `options` and read the complete listing, because it is cached and shared with other callers.
   RAGFS_ASSIGN_OR_RETURN(SharedListing listing, list(ctx, path));
   if (prefetcher_ != nullptr && triggers_prefetch && !ctx.bypass.cache) {
@@ -346,6 +374,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
 std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path,
                                                             const ReadDirOptions& options) {
   if (ctx.bypass.cache || !mount_.serves(path, ObjectKind::listing)) return std::nullopt;
+  const PollingScope polling(mount_.is_polled(path));
   const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
   if (!hit) return std::nullopt;
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
@@ -414,13 +443,15 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
   if (!may_answer_stat(ctx, target.path)) return {};
   LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  const bool waited = await_prefetch(ctx, target, lookup);
   // In an object store, a version check and a stat are the same request, so send it once even if the file has changed.
   if (lookup.unconfirmed && mount_.backend().traits().has_prefix_directories() && !listed_version(ctx, target)) {
     Result<FileInfo> info = replies_.revalidate_by_stat(ctx, target, *lookup.unconfirmed);
     if (!info && info.error().code != ErrorCode::not_found) return {std::nullopt, true, info.error()};
     return {CachedStat(std::in_place, std::move(info)), true};
   }
-  const Found file = accept(ctx, target, std::move(lookup));
+  Found file = accept(ctx, target, std::move(lookup));
+  file.waited = file.waited || waited;
   if (file.error && file.error->code == ErrorCode::timeout) return {std::nullopt, file.waited, file.error};
   if (file.error) return {CachedStat(std::in_place, std::unexpected(*file.error)), file.waited};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
@@ -429,6 +460,7 @@ ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePat
 
 std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
   if (!may_answer_stat(ctx, path)) return std::nullopt;
+  const PollingScope polling(mount_.is_polled(path));
   const std::optional<CacheHit> file = try_find(mount_.cache_path(path), ObjectKind::file);
   CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
@@ -437,6 +469,7 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 }
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
+  const PollingScope polling(mount_.is_polled(path));
   const CachePath target = mount_.cache_path(path);
   FoundStat cached = stat_from_cache(ctx, target);
   if (cached.failure) return std::unexpected(*std::move(cached.failure));
@@ -459,6 +492,7 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
+  const PollingScope polling(mount_.is_polled(path));
   if (path.is_root() && may_answer_stat(ctx, path)) {
     RAGFS_RETURN_IF_ERROR(stat(ctx, path));  // Unlike the backend's exists(), stat() fills the cache.
     return true;

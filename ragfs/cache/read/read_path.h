@@ -140,6 +140,10 @@ class ReadPath {
   }
 
  private:
+  Result<FileContent> read_bypassing(const Context& ctx, const CachePath& target, ReadRange range);
+  // If the Prefetcher is revalidating the file that `lookup` has found, waits for that instead of sending the same
+  // request, repeats the lookup, and returns true.
+  bool await_prefetch(const Context& ctx, const CachePath& target, LookupResult& lookup);
   struct ListedVersion {
     uint64_t version_hash = 0;
     ReadStart start;  // the stamp and time of the listing that has this version

@@ -1,11 +1,10 @@
 #include "ragfs/cache/scan/page_confirmer.h"
 
 #include <algorithm>
-#include <utility>
 
 namespace ragfs {
 
-PageConfirmer::Outcome PageConfirmer::add_page(const std::string& after, const KeyPage& page, const ReadStart& start) {
+void PageConfirmer::add_page(const std::string& after, const KeyPage& page, const ReadStart& start) {
   if (open_.empty() || after != next_after_ || page.may_omit_keys) {
     open_.clear();
     open_.push_back({Path(), start, after.empty() && !page.may_omit_keys});
@@ -20,7 +19,6 @@ PageConfirmer::Outcome PageConfirmer::add_page(const std::string& after, const K
   }
   next_after_ = page.next_after;
   while (next_after_.empty() && !open_.empty()) close_directory();
-  return std::exchange(outcome_, {});
 }
 
 void PageConfirmer::open_directories(const ListedKey& listed, const std::string& after, const KeyPage& page,
@@ -49,13 +47,11 @@ void PageConfirmer::close_directory() {
   open_.pop_back();
 }
 
-PageConfirmer::Outcome PageConfirmer::add_listing(PathView directory, std::span<const FileInfo> entries,
-                                                  const ReadStart& start) {
+void PageConfirmer::add_listing(PathView directory, std::span<const FileInfo> entries, const ReadStart& start) {
   for (const FileInfo& entry : entries) {
     if (entry.kind == FileKind::file) confirm_file(directory, entry, start);
   }
   confirm_listing(directory, ListingVersion(entries), start);
-  return std::exchange(outcome_, {});
 }
 
 void PageConfirmer::confirm_file(PathView directory, const FileInfo& file, const ReadStart& start) {
@@ -65,20 +61,14 @@ void PageConfirmer::confirm_file(PathView directory, const FileInfo& file, const
 }
 
 void PageConfirmer::confirm_listing(PathView directory, const ListingVersion& version, const ReadStart& start) {
-  const bool was_used = confirm(directory, ObjectKind::listing, hash64(version.text()), start);
-  outcome_.listings.push_back({Path(directory), was_used});
+  confirm(directory, ObjectKind::listing, hash64(version.text()), start);
 }
 
-bool PageConfirmer::confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
-  if (!mount_.serves(path, kind)) return false;
+void PageConfirmer::confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
+  if (!mount_.serves(path, kind)) return;
   const CachePath target = mount_.cache_path(path);
-  if (mode_ == Mode::bulk) {
-    if (!target.confirmations->add_bulk(target, kind, version_hash)) outcome_.is_full = true;
-    return false;
-  }
-  const bool was_used = target.confirmations->add(target, kind, version_hash, start) == Confirmations::Added::used;
-  outcome_.uses += was_used ? 1 : 0;
-  return was_used;
+  if (mode_ == Mode::scan) return target.confirmations->add_scanned(target, kind, version_hash, start);
+  if (!target.confirmations->add_bulk(target, kind, version_hash)) is_full_ = true;
 }
 
 }  // namespace ragfs

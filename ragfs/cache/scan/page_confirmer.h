@@ -20,19 +20,6 @@ namespace ragfs {
 
 class PageConfirmer {
  public:
-  struct Listing {
-    Path directory;
-    bool was_used = false;
-  };
-  struct Outcome {
-    // The number of listed files and directories for which a reader has used the previously recorded version (see
-    // Confirmations). The ScanPlan estimates from this number how much these keys are read.
-    size_t uses = 0;
-    std::vector<Listing> listings;
-    // True if a scan of the whole tree could not record a version, because the table for its confirmations is full.
-    bool is_full = false;
-  };
-
   // Says which stamp the listed versions get when they are recorded in Confirmations.
   // - `scan`: each version gets the stamp from just before the request for its page.
   // - `bulk`, for a scan of the whole tree: all versions share the stamp that was passed to
@@ -45,10 +32,12 @@ class PageConfirmer {
   // the same for the listing of each directory whose keys have now all been seen, in this page or in consecutive pages
   // that end with it. `page` is the result of KeyLister::list_keys(after), and `start` has the stamp and time from just
   // before that call.
-  Outcome add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
+  void add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
   // Records the versions of the listing of `directory` and of the files in it, so that cached entries with these
   // versions count as revalidated. `entries` is the result of a read_dir() that began at `start`.
-  Outcome add_listing(PathView directory, std::span<const FileInfo> entries, const ReadStart& start);
+  void add_listing(PathView directory, std::span<const FileInfo> entries, const ReadStart& start);
+  // True if a scan of the whole tree could not record a version, because the table for its confirmations is full.
+  bool is_full() const { return is_full_; }
 
  private:
   struct OpenDirectory {
@@ -62,15 +51,14 @@ class PageConfirmer {
   void close_directory();
   void confirm_file(PathView directory, const FileInfo& file, const ReadStart& start);
   void confirm_listing(PathView directory, const ListingVersion& version, const ReadStart& start);
-  // Records in Confirmations that the backend had this version of `path` at `start`. Returns true if a reader has used
-  // the previous record for `path`, which shows that the path is being read.
-  bool confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
+  // Records in Confirmations that the backend had this version of `path` at `start`.
+  void confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
 
   const MountCacheState& mount_;
   const Mode mode_;
   std::vector<OpenDirectory> open_;  // the directories that contain the last listed key, from the root down
   std::string next_after_;           // the key at which the previous page ended
-  Outcome outcome_;                  // collects the result of the running add_page() or add_listing()
+  bool is_full_ = false;
 };
 
 }  // namespace ragfs

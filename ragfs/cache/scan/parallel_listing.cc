@@ -131,9 +131,8 @@ Result<void> ParallelListing::list_page(RangeRef range) {
   mount_.counters().add(CacheCounter::scan_requests);
   const Result<KeyPage> page = lister_.list_keys(ctx_, range->after);
   RAGFS_PAUSE_POINT("scan.after_backend_list");
-  if (page && range->confirmer.add_page(range->after, *page, start_).is_full) {
-    return fail(ErrorCode::too_large, "too many keys");
-  }
+  if (page) range->confirmer.add_page(range->after, *page, start_);
+  if (range->confirmer.is_full()) return fail(ErrorCode::too_large, "too many keys");
 
   const MutexLock lock(mutex_);
   range->is_taken = false;

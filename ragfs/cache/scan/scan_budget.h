@@ -1,8 +1,10 @@
-// ScanBudget: limits the listing requests that the scans of one mount may send.
+// ScanBudget: limits the listing requests that the scans of one mount may send. It has three token buckets:
 //
-// It is a token bucket whose capacity is the requests of one periodic scan. Tokens that do not fit into the bucket go
-// to a separate reserve, which pays for scans of the whole tree. A tree scan may make the reserve negative, because its
-// size is not known in advance. It never takes tokens from the bucket, so it cannot starve the periodic scans.
+// - *Tokens* pay for the requests that reads start. Each confirmation that a reader uses earns one, so scans continue
+//   where they save requests. The clock adds a few, which let a scan find out whether it would.
+// - The *ceiling* enforces `scan_requests_per_minute`.
+// - The *reserve* pays for the tree scans of an exclusive mount. It may become negative, because the size of a tree is
+//   not known in advance.
 // Thread-safety: not thread-safe.
 #pragma once
 
@@ -13,29 +15,35 @@ namespace ragfs {
 
 class ScanBudget {
  public:
-  // `capacity` is the number of requests that periodic scans can save up. The budget starts at twice that number,
-  // because a new process needs extra requests to find out which ranges of keys are cached.
-  ScanBudget(size_t capacity, size_t reserve_capacity)
-      : capacity_(static_cast<double>(capacity)), reserve_capacity_(static_cast<double>(reserve_capacity)) {}
+  ScanBudget(double ceiling_per_minute, size_t reserve_capacity)
+      : ceiling_per_minute_(ceiling_per_minute), reserve_capacity_(static_cast<double>(reserve_capacity)) {}
 
-  void refill(double requests) {
-    const double kept = std::clamp(capacity_ - tokens_, 0.0, requests);
-    tokens_ += kept;
-    reserve_ = std::min(reserve_ + requests - kept, reserve_capacity_);
+  // `mounts` is the number of mounts that share the ceiling.
+  void refill(double minutes, int mounts) {
+    tokens_ = std::min(tokens_ + minutes * kTokensPerMinute, kMaxTokens);
+    ceiling_ = std::min(ceiling_ + minutes * ceiling_per_minute_ / mounts, ceiling_per_minute_);
+    reserve_ = std::min(reserve_ + minutes * std::min(ceiling_per_minute_, kReservePerMinute), reserve_capacity_);
   }
+  void earn() { tokens_ = std::min(tokens_ + 1, kMaxTokens); }
 
-  // The requests that periodic scans may still send. The result is negative if they have exceeded their budget.
-  double tokens() const { return tokens_; }
-  void spend(size_t requests) { tokens_ -= static_cast<double>(requests); }
-  void drop_initial_surplus() { tokens_ = std::min(tokens_, capacity_); }
+  bool is_below_ceiling() const { return ceiling_ >= 1; }
+  bool has_tokens(int count) const { return tokens_ >= count && is_below_ceiling(); }
+  void spend_tokens(size_t requests) { tokens_ -= static_cast<double>(requests); }
+  void spend_ceiling(size_t requests) { ceiling_ -= static_cast<double>(requests); }
 
   bool has_reserve() const { return reserve_ >= 0; }
   void spend_reserve(size_t requests) { reserve_ -= static_cast<double>(requests); }
 
  private:
-  const double capacity_;
+  static constexpr double kTokensPerMinute = 4;
+  static constexpr double kInitialTokens = 10;
+  static constexpr double kMaxTokens = 300;
+  static constexpr double kReservePerMinute = 60;
+
+  const double ceiling_per_minute_;
   const double reserve_capacity_;
-  double tokens_ = 2 * capacity_;
+  double tokens_ = kInitialTokens;
+  double ceiling_ = ceiling_per_minute_;
   double reserve_ = reserve_capacity_;
 };
 

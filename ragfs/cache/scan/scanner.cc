@@ -7,14 +7,12 @@
 #include <utility>
 
 #include "ragfs/base/check.h"
+#include "ragfs/coordination/polling_scope.h"
 
 namespace ragfs {
 namespace {
 
 constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
-// While a mount with periodic scans is in use, the scanner calls Coordinator::keep_epoch_lease() at this interval, so
-// that a hit after a pause need not wait for that lease. Each call keeps the lease renewed for at least a minute.
-constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
 // The versions from this many listed pages fit in the table that records them (Confirmations::kMaxSlots).
@@ -27,9 +25,18 @@ constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
 // the version checks that it saves, which are at most one per entry.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
+constexpr size_t kKeptPages = 10;
+// A page costs one token, but these pages need more to be available. The last token is thus left for a page that is
+// being read, which is the most likely to earn it back.
+constexpr int kTokensAfterWait = 2;
+constexpr int kTokensToKeepPage = 4;
+constexpr size_t kMaxSweepPages = 60;
+// The scanner warns if this many waiting reads get no page within a minute.
+constexpr size_t kRefusalsToWarn = 10;
+constexpr int64_t kWarningLastsNs = 2 * kNsPerMinute;
 
-// Scans repeat after three quarters of `revalidate_ms`. The last quarter leaves time for a scan that takes longer than
-// the previous one, or for a retry, before the entries need revalidation.
+// A page that is kept valid is listed again after three quarters of `revalidate_ms`. The last quarter leaves time for
+// a slow request or a retry, before the entries need revalidation.
 int64_t scan_period_ns(const MountCacheConfig& config) {
   return std::max(config.revalidate_ms * kNsPerMs / 4 * 3, kMinScanPeriodNs);
 }
@@ -39,7 +46,7 @@ int64_t scan_period_ns(const MountCacheConfig& config) {
 size_t Scanner::max_requests(const MountCacheConfig& config) {
   const bool may_confirm = config.enabled && config.revalidate_ms != 0 && !config.use.shared;
   if (config.key_lister == nullptr || !may_confirm) return 0;
-  const int64_t seconds = std::max(scan_period_ns(config), kNsPerMinute) / kNsPerSec;
+  const int64_t seconds = std::max(config.revalidate_ms * kNsPerMs, kNsPerMinute) / kNsPerSec;
   return std::min(static_cast<size_t>(config.scan_requests_per_minute * seconds / 60), kMaxScanRequests);
 }
 
@@ -50,11 +57,11 @@ Scanner::Scanner(MountCacheState& mount, const CacheClock& clock, const FillCoor
       fills_(fills),
       lister_(config.key_lister),
       on_tree_scan_failure_(config.on_tree_scan_failure),
-      requests_per_minute_(config.scan_requests_per_minute),
-      max_requests_(max_requests(config)),
       period_ns_(scan_period_ns(config)),
       active_scanners_(active_scanners),
-      budget_(max_requests_, ParallelListing::kMaxRequests),
+      plan_(*lister_),
+      scan_(mount, *lister_, plan_),
+      budget_(static_cast<double>(config.scan_requests_per_minute), ParallelListing::kMaxRequests),
       refilled_at_ns_(clock.now_ns()) {}
 
 Scanner::~Scanner() {
@@ -63,18 +70,19 @@ Scanner::~Scanner() {
 }
 
 void Scanner::report(PathView path, ObjectKind kind, Event event) {
-  const bool has_waited = event == Event::needs_revalidation;
-  if (!has_waited && mount_.ages().is_exclusive()) return;
-  if (has_waited) check_ends_ns_[checks_++ % check_ends_ns_.size()] = clock_.now_ns() + kTypicalVersionCheckNs;
+  const bool has_waited = is_wait(event);
+  if (PollingScope::is_active() || (!has_waited && mount_.ages().is_exclusive())) return;
+  const int64_t now_ns = clock_.now_ns();
+  if (has_waited) check_ends_ns_[checks_++ % check_ends_ns_.size()] = now_ns + kTypicalVersionCheckNs;
 
   const MutexLock lock(mutex_);
-  if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
-  if (!task_.has_thread()) {
-    next_scan_ns_ = clock_.now_ns() + period_ns_;
-    // If the thread cannot be started, the next report() tries again.
-    (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));
+  if (reports_.size() < kMaxReports) reports_.push_back({{Path(path), kind}, event, now_ns});
+  // If the thread cannot be started, the next report() tries again.
+  if (has_waited || event == Event::confirmation_aging || reports_.size() >= kMaxReports / 4) {
+    (void)task_.wake();
+  } else if (!task_.has_thread()) {
+    (void)task_.wake_at(next_tick());
   }
-  if (has_waited || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
@@ -87,16 +95,17 @@ void Scanner::set_warning(std::string warning) {
   warning_ = std::move(warning);
 }
 
+Deadline Scanner::next_tick() const { return Deadline::in_ns(std::min(period_ns_ / 9, kScannerTickNs)); }
+
 Deadline Scanner::run() {
   try {
-    step(take_reports());
+    if (step(take_reports())) return Deadline::in_ns(0);
   } catch (const std::exception&) {
     set_warning("the last scan was aborted, so reads may wait for a version check; check the memory limit");
   }
   const int64_t until_scan_ns = next_scan_ns_ - clock_.now_ns();
-  const int64_t poll_ns = is_in_use_ ? period_ns_ / 8 : period_ns_;
-  const int64_t wait_ns = until_scan_ns > 0 ? until_scan_ns : poll_ns;
-  return Deadline::in_ns(std::min(wait_ns, kScannerTickNs));
+  if (until_scan_ns > 0) return Deadline::in_ns(std::min(until_scan_ns, kScannerTickNs));
+  return is_in_use_ ? next_tick() : Deadline::in_ns(std::min(period_ns_, kScannerTickNs));
 }
 
 std::vector<Scanner::Report> Scanner::take_reports() {
@@ -104,80 +113,46 @@ std::vector<Scanner::Report> Scanner::take_reports() {
   return std::exchange(reports_, {});
 }
 
-void Scanner::step(const std::vector<Report>& reports) {
+bool Scanner::step(const std::vector<Report>& reports) {
+  const PollingScope polling;  // The scanner's own requests do not show that the node is in use.
   const int64_t now_ns = clock_.now_ns();
   const bool is_exclusive = mount_.ages().is_exclusive();
   if (std::exchange(was_exclusive_, is_exclusive) != is_exclusive) next_scan_ns_ = now_ns;
-  std::vector<PathView> unconfirmed;
-  for (const Report& report : reports) {
-    if (!is_exclusive) add_to_plan(report, now_ns);
-    if (report.event == Event::needs_revalidation) unconfirmed.push_back(report.path);
-  }
-  update_use(!unconfirmed.empty(), now_ns);
-  budget_.refill(requests_in(now_ns - std::exchange(refilled_at_ns_, now_ns)));
-
-  const CachePath root = mount_.cache_path(PathView());
+  update_use(reports, now_ns);
+  const auto elapsed_ns = static_cast<double>(now_ns - std::exchange(refilled_at_ns_, now_ns));
+  budget_.refill(elapsed_ns / static_cast<double>(kNsPerMinute), std::max(active_scanners_.load(), 1));
   if (tree_scan_.time_ns != 0 && mount_.ages().is_expired(tree_scan_.time_ns)) {
     tree_scan_ = {};
-    root.confirmations->reset_bulk({});  // frees the expired versions from the last scan of the tree
+    mount_.cache_path(PathView()).confirmations->reset_bulk({});  // frees the expired versions of that scan
   }
-  wants_tree_scan_ = is_exclusive && (wants_tree_scan_ || !unconfirmed.empty()) && !is_tree_confirmed();
-  const bool is_time = now_ns >= next_scan_ns_;
-  const bool has_work = is_exclusive ? wants_tree_scan_ && is_time && budget_.has_reserve()
-                                     : is_in_use_ && (is_time || !unconfirmed.empty());
-  if (!has_work || task_.stopping()) return;
 
-  const ReadStart start = fills_.begin_fill(root, Deadline::in_ns(kScannerTickNs));
-  if (start.stamp.epoch == 0) return;
-  if (is_exclusive) return scan_tree(start);
-  if (scanned_at_.epoch == 0) scanned_at_ = start.stamp;
-  // Also scan ahead of time if the floor has risen, because the versions that earlier scans have recorded can then no
-  // longer revalidate any entry.
-  if (is_time || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
-    scanned_at_ = start.stamp;
-    scan_plan();
-  }
-  for (const PathView path : unconfirmed) explore(path);
+  if (is_exclusive) scan_tree_if_wanted(std::ranges::any_of(reports, is_wait, &Report::event));
+  return is_in_use_ && scan_for_reads(reports);
 }
 
-void Scanner::add_to_plan(const Report& report, int64_t now_ns) {
-  const Result<std::string> key = lister_->key_of(report.path);
-  if (!key) return;
-  const double uses = report.event == Event::stored ? 0 : 1;
-  plan_.add_key(*key, report.kind != ObjectKind::file, uses, now_ns);
-  if (report.kind == ObjectKind::listing) plan_.add_listing(report.path, uses, now_ns);
+// OpenViking's periodic jobs also lock and write in `_system`, and the cache consults the listings above those paths
+// for them. These entries are scanned while the mount is in use, but do not keep it in use.
+bool Scanner::shows_use(const Report& report) const {
+  const PathView path = report.entry.first;
+  return !mount_.is_polled(path) &&
+         !(mount_.is_openviking_storage() && (path.depth() == 1 || path.name() == "_system"));
 }
 
-bool Scanner::is_tree_confirmed() const {
-  const Validity root = mount_.cache_path(PathView()).check_subtrees(tree_scan_.stamp);
-  return root == Validity::valid || root == Validity::open_intent;
-}
-
-// Decides whether the mount has been read recently. It uses the mount's hit and miss counters for that, so that a cache
-// hit does not have to call the scanner.
-void Scanner::update_use(bool was_read, int64_t now_ns) {
-  using enum CacheCounter;
-  uint64_t lookups = 0;
-  for (const CacheCounter counter :
-       {file_hit, file_miss, directory_hit, directory_miss, stat_hit, stat_miss, negative_hit}) {
-    lookups += mount_.counters().read(counter);
+void Scanner::update_use(const std::vector<Report>& reports, int64_t now_ns) {
+  constexpr int64_t kInUseNs = kInUseMs * kNsPerMs;
+  for (const Report& report : reports) {
+    if (shows_use(report)) in_use_until_ns_ = report.time_ns + kInUseNs;
   }
-  if (std::exchange(lookups_, lookups) != lookups || was_read) in_use_until_ns_ = now_ns + kInUseMs * kNsPerMs;
   const bool is_in_use = now_ns < in_use_until_ns_ && mount_.uses_cache() && !mount_.ages().is_exclusive();
+  plan_.drop_uses_before(is_in_use ? now_ns - kInUseNs : INT64_MAX);
   if (std::exchange(is_in_use_, is_in_use) != is_in_use) {
     active_scanners_ += is_in_use ? 1 : -1;
     RAGFS_DCHECK(active_scanners_ >= 0);
+    failures_ = 0;
     set_warning("");
   }
-  if (is_in_use && now_ns - lease_kept_at_ns_ >= kKeepLeaseEveryNs) {
-    lease_kept_at_ns_ = now_ns;
-    mount_.identity()->coordinator->keep_epoch_lease();
-  }
-}
-
-double Scanner::requests_in(int64_t duration_ns) const {
-  const double minutes = static_cast<double>(duration_ns) / static_cast<double>(kNsPerMinute);
-  return minutes * static_cast<double>(requests_per_minute_) / std::max(active_scanners_.load(), 1);
+  // A hit after a pause must not wait for the epoch lease either. Each call keeps that lease renewed for a minute.
+  if (is_in_use && now_ns + kNsPerMinute < in_use_until_ns_) mount_.identity()->coordinator->keep_epoch_lease();
 }
 
 Context Scanner::scan_context(int64_t timeout_ns) const {
@@ -199,23 +174,132 @@ int64_t Scanner::back_off(const Error& error, int64_t max_pause_ns) {
   return pause_ns;
 }
 
+size_t Scanner::allowed_tree_requests(size_t limit) const {
+  return std::min(fills_.tiers().entry_count().value_or(limit) * kMaxTreeRequestsPerEntry, limit);
+}
+
+// --- Mounts that are not exclusive ---
+
+bool Scanner::scan_for_reads(const std::vector<Report>& reports) {
+  if (failures_ == 0 && clock_.now_ns() >= refusals_.warns_until_ns) set_warning("");
+  for (const Report& report : reports) {
+    plan_.add_use(report.entry, report.time_ns);
+    if (report.event == Event::confirmation_used) budget_.earn();
+    if (report.event == Event::below_floor) begin_sweep();
+  }
+  for (const Report& report : reports) {
+    if (is_wait(report.event) || report.event == Event::confirmation_aging) list_for(report);
+  }
+  if (continue_sweep()) return true;
+  // Reports can wake this thread very often, and next_due() looks at all entries in use.
+  if (!budget_.has_tokens(kTokensToKeepPage) || !next_due_at_.expired()) return false;
+  const std::optional<ScanPlan::Request> due = plan_.next_due(kKeptPages, clock_.now_ns() - period_ns_);
+  if (!due) next_due_at_ = Deadline::in_ns(next_tick().remaining_ns() / 2);
+  return due && send(*due, Payer::reads);
+}
+
+bool Scanner::is_fresh(const ReadStart& sent) const {
+  return sent.stamp.epoch != 0 && !mount_.ages().is_aging(sent.time_ns) && !is_below_floor(sent.stamp);
+}
+
+bool Scanner::is_below_floor(Stamp stamp) const {
+  return mount_.cache_path(PathView()).check_subtrees(stamp) == Validity::unconfirmed;
+}
+
+// A page can end before it reaches the entry. The plan then chooses a nearer start, of which there are only a few.
+void Scanner::list_for(const Report& report) {
+  constexpr int kMaxStarts = 4;
+  for (int attempt = 0; attempt < kMaxStarts; ++attempt) {
+    const std::optional<ScanPlan::Request> request = plan_.request_for(report.entry);
+    if (!request || is_fresh(request->last_sent)) return;
+    // A waiting reader of a listing sends its own read_dir(), and a sweep is about to send its next page anyway.
+    if (request->directory ? is_wait(report.event) : sweep_.after == request->after) return;
+    if (!budget_.has_tokens(is_wait(report.event) ? kTokensAfterWait : 1)) return count_refusal(report);
+    if (!send(*request, Payer::reads)) return;
+  }
+}
+
+void Scanner::count_refusal(const Report& report) {
+  if (!is_wait(report.event) || failures_ > 0) return;
+  if (report.time_ns - refusals_.since_ns >= kNsPerMinute) {
+    refusals_.since_ns = report.time_ns;
+    refusals_.count = 0;
+  }
+  if (++refusals_.count < kRefusalsToWarn) return;
+  refusals_.warns_until_ns = report.time_ns + kWarningLastsNs;
+  set_warning(
+      fmt::format("the reads are spread over more keys than the scans cover, so they wait for a version check; raise "
+                  "{}revalidate_ms, or set `exclusive: true` if only RAGFS writes this storage",
+                  budget_.is_below_ceiling() ? "" : "cache.scan_requests_per_minute or "));
+}
+
+void Scanner::begin_sweep() {
+  const bool has_swept = sweep_.began.stamp.epoch != 0;
+  if (has_swept && (!is_below_floor(sweep_.began.stamp) || clock_.now_ns() - sweep_.began.time_ns < period_ns_)) return;
+  const size_t allowed = allowed_tree_requests(kMaxSweepPages);
+  if (allowed <= sweep_.insufficient_pages) return;
+  sweep_.began = {mount_.cache_path(PathView()).view().now(), clock_.now_ns()};
+  sweep_.after = "";
+  sweep_.pages = 0;
+  sweep_.allowed_pages = allowed;
+}
+
+bool Scanner::continue_sweep() {
+  if (!sweep_.after) return false;
+  if (!budget_.is_below_ceiling() || !send({*sweep_.after, std::nullopt}, Payer::none)) {
+    sweep_.after.reset();
+    return false;
+  }
+  sweep_.after = scan_.next_after();
+  if (sweep_.after && ++sweep_.pages == sweep_.allowed_pages) {
+    sweep_.insufficient_pages = sweep_.pages;
+    sweep_.after.reset();
+  }
+  return true;
+}
+
+bool Scanner::send(const ScanPlan::Request& request, Payer payer) {
+  if (clock_.now_ns() < next_scan_ns_ || task_.stopping()) return false;
+  const size_t before = scan_.requests();
+  const Result<void> sent = scan_.send(scan_context(std::max(period_ns_, kScannerTickNs)), request);
+  budget_.spend_ceiling(scan_.requests() - before);
+  if (payer == Payer::reads) budget_.spend_tokens(scan_.requests() - before);
+  if (sent && std::exchange(failures_, 0) > 0) set_warning("");
+  if (!sent && sent.error().code != ErrorCode::cancelled && !task_.stopping()) back_off(sent.error(), period_ns_);
+  return sent.has_value();
+}
+
+// --- Exclusive mounts ---
+
+void Scanner::scan_tree_if_wanted(bool has_waited) {
+  wants_tree_scan_ = (wants_tree_scan_ || has_waited) && !is_tree_confirmed();
+  if (!wants_tree_scan_ || clock_.now_ns() < next_scan_ns_ || !budget_.has_reserve() || task_.stopping()) return;
+  const ReadStart start = fills_.begin_fill(mount_.cache_path(PathView()), Deadline::in_ns(kScannerTickNs));
+  if (start.stamp.epoch != 0) scan_tree(start);
+}
+
+bool Scanner::is_tree_confirmed() const {
+  const Validity root = mount_.cache_path(PathView()).check_subtrees(tree_scan_.stamp);
+  return root == Validity::valid || root == Validity::open_intent;
+}
+
 void Scanner::scan_tree(const ReadStart& start) {
   constexpr size_t kMaxRequests = ParallelListing::kMaxRequests;
   wants_tree_scan_ = false;
   next_scan_ns_ = start.time_ns + kTreeScanPauseNs;
-  const size_t entries = fills_.tiers().entry_count().value_or(kMaxRequests);
-  const size_t allowed = std::min(entries * kMaxTreeRequestsPerEntry, kMaxRequests);
+  const size_t allowed = allowed_tree_requests(kMaxRequests);
   if (allowed < tree_requests_) return set_warning("");
 
   tree_scan_ = {.stamp = {}, .time_ns = start.time_ns};
   const Context ctx = scan_context(kTreeScanTimeoutNs);
-  Scan scan(ctx, mount_, *lister_, clock_, plan_);
-  scan.cover_tree(start, allowed, [this] { return allowed_workers(); });
+  mount_.cache_path(PathView()).confirmations->reset_bulk(start);
+  ParallelListing scan(ctx, mount_, *lister_, start, [this] { return allowed_workers(); });
+  const Result<void> listed = scan.run(allowed);
   RAGFS_DCHECK(scan.requests() <= allowed);
   budget_.spend_reserve(scan.requests());
   next_scan_ns_ = clock_.now_ns() + kTreeScanPauseNs;
 
-  const std::optional<Error>& error = scan.error();
+  const std::optional<Error> error = listed ? std::nullopt : std::optional(listed.error());
   if (task_.stopping() || (error && error->code == ErrorCode::cancelled)) return set_warning("");
   if (error && error->code != ErrorCode::too_large) {
     const int64_t pause_ns = back_off(*error, kMaxTreeScanPauseNs);
@@ -245,55 +329,6 @@ size_t Scanner::allowed_workers() const {
     if (end_ns > now_ns) ++reads;
   }
   return ParallelListing::kMaxWorkers - std::min(reads, ParallelListing::kMaxWorkers - 1);
-}
-
-void Scanner::scan_plan() {
-  plan_.begin_scan(clock_.now_ns());
-  next_scan_ns_ = clock_.now_ns() + period_ns_;
-  const size_t allowed = std::min(static_cast<size_t>(std::max(budget_.tokens(), 0.0)), max_requests_);
-  const Context ctx = scan_context(next_scan_ns_ - clock_.now_ns());
-  Scan scan(ctx, mount_, *lister_, clock_, plan_);
-  scan.cover_ranges(allowed - std::min(listing_requests_, allowed / 4));
-  listing_requests_ = 0;
-  for (const auto& [directory, requests] : plan_.pending_listings()) listing_requests_ += requests;
-  scan.cover_listings(allowed);
-  if (!scan.error()) scan.cover_ranges(allowed);
-  budget_.spend(scan.requests());
-  budget_.drop_initial_surplus();
-
-  const size_t missed = plan_.pending_cached_ranges() + plan_.pending_listings().size();
-  needed_requests_ = scan.requests() - scan.speculative_requests() + missed;
-  explored_requests_ = 0;
-  if (const std::optional<Error>& error = scan.error()) {
-    back_off(*error, period_ns_);
-    explored_requests_ = kMaxScanRequests;
-    return;
-  }
-  failures_ = 0;
-  if (missed > 0) {
-    const bool budget_helps = !ctx.deadline.expired() && allowed < kMaxScanRequests;
-    set_warning(fmt::format(
-        "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms, "
-        "or set `exclusive: true` if only RAGFS writes this storage",
-        budget_helps ? "cache.scan_requests_per_minute or " : ""));
-  } else {
-    set_warning("");
-  }
-}
-
-// Lists the keys around `path`, so that the cached entries near it are revalidated too. All scans share a limited
-// budget of requests (ScanBudget). This method first sets aside the requests that the next periodic scan will need. It
-// spends at most half of the rest, so that some remain for calls with other paths.
-void Scanner::explore(PathView path) {
-  const double shortfall = static_cast<double>(needed_requests_) - requests_in(next_scan_ns_ - clock_.now_ns());
-  const double spare = budget_.tokens() - std::max(shortfall, 0.0);
-  if (spare < 1 || needed_requests_ + explored_requests_ >= kMaxScanRequests) return;
-  const Context ctx = scan_context(next_scan_ns_ - clock_.now_ns());
-  Scan scan(ctx, mount_, *lister_, clock_, plan_);
-  scan.explore(path, static_cast<size_t>((spare + 1) / 2));
-  budget_.spend(scan.requests());
-  // After an error, count the maximum number of requests, so that explore() sends none until the next periodic scan.
-  explored_requests_ += scan.error() ? kMaxScanRequests : scan.requests();
 }
 
 }  // namespace ragfs

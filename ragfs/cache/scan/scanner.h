@@ -1,15 +1,18 @@
 // Scanner: revalidates the cached entries of an object store in the background (docs/internals/consistency.md,
 // "Scans").
 //
-// A reader reports an entry that it must revalidate for a reason that other entries probably share: the entry is too
-// old, below the floor, or of another epoch. One thread then lists keys with a Scan, which confirms the entries whose
-// versions are unchanged. Which keys it lists, and how long the confirmations last (AgePolicy), depends on the mount:
+// Readers report their entries, and one thread lists keys, which confirms the entries whose versions are unchanged. In
+// a mount that is not exclusive, it sends these requests (ScanPlan chooses where a page starts):
 //
-// - In an exclusive mount, the thread lists the whole tree (a *tree scan*) after such a report. These confirmations
-//   last for a day, or until the floor rises.
-// - In other mounts, the thread periodically lists the ranges of keys that were read in the last 15 minutes (ScanPlan),
-//   before their entries need revalidation. Meanwhile, it keeps the epoch lease renewed. If a reader reports an entry
-//   outside the planned ranges, the thread also lists the keys around that entry.
+// - One page for a read that has waited, or whose confirmation is in the second half of its lifetime. The reads
+//   pay for these pages with the confirmations that they use (ScanBudget).
+// - While tokens are left, the ten pages that were used last, each before its confirmations expire. That covers pauses
+//   of up to kInUseMs, during which the thread also keeps the epoch lease renewed.
+// - A *sweep* of the first 60 pages after a start, a gap or a new epoch, when all entries need a revalidation at once.
+//   A sweep costs no tokens, so it is not repeated in a tree that has turned out to be larger.
+//
+// In an exclusive mount, the thread instead lists the whole tree (a *tree scan*) after a read has waited. These
+// confirmations last for a day, or until the floor rises.
 //
 // Bounds: ScanBudget limits the requests. New reports are dropped while kMaxReports are queued.
 // Thread-safety: all methods may be called from any thread. Only the destructor waits for a scan.
@@ -36,10 +39,10 @@ namespace ragfs {
 
 class Scanner final : public ScanListener {
  public:
-  // A mount counts as in use for this long after a read. Periodic scans run only while it is in use.
-  static constexpr int64_t kInUseMs = ScanPlan::kInUseMs;
+  // A mount counts as in use for this long after a read. Afterwards, it sends no requests for scans.
+  static constexpr int64_t kInUseMs = 15 * 60'000;
 
-  // Returns the maximum number of requests of one periodic scan, or 0 if the mount does not scan.
+  // Returns the maximum number of pages within the lifetime of a confirmation, or 0 if the mount does not scan.
   static size_t max_requests(const MountCacheConfig& config);
 
   // The references must outlive this object. `active_scanners` is shared by the scanners of all mounts, and counts
@@ -60,24 +63,52 @@ class Scanner final : public ScanListener {
  private:
   static constexpr size_t kMaxReports = 16'384;
   struct Report {
-    Path path;
-    ObjectKind kind;
+    ScanPlan::Entry entry;
     Event event;
+    int64_t time_ns;
   };
+  struct Sweep {
+    ReadStart began;
+    std::optional<std::string> after;  // where the next page starts; nullopt unless a sweep is running
+    size_t pages = 0;
+    size_t allowed_pages = 0;
+    size_t insufficient_pages = 0;  // the tree is known to have more pages than this
+  };
+  // The waiting reads for which the budget had no page.
+  struct Refusals {
+    size_t count = 0;
+    int64_t since_ns = 0;
+    int64_t warns_until_ns = 0;
+  };
+  enum class Payer : uint8_t { reads, none };
 
+  static bool is_wait(Event event) { return event == Event::too_old || event == Event::below_floor; }
+  Deadline next_tick() const;
   Deadline run();
   std::vector<Report> take_reports();
-  void step(const std::vector<Report>& reports);
-  void add_to_plan(const Report& report, int64_t now_ns);
-  void update_use(bool was_read, int64_t now_ns);
-  double requests_in(int64_t duration_ns) const;
+  bool shows_use(const Report& report) const;
+  void update_use(const std::vector<Report>& reports, int64_t now_ns);
+  // These two return true if further requests may be due at once. They send only one request that no reader has asked
+  // for, so that new reports do not wait for many of those.
+  bool step(const std::vector<Report>& reports);
+  bool scan_for_reads(const std::vector<Report>& reports);
+  // True if the confirmations of a request that was sent at `sent` need not be renewed yet.
+  bool is_fresh(const ReadStart& sent) const;
+  bool is_below_floor(Stamp stamp) const;
+  void list_for(const Report& report);
+  void count_refusal(const Report& report);
+  void begin_sweep();
+  // These two return true if they have sent a request that has succeeded.
+  bool continue_sweep();
+  bool send(const ScanPlan::Request& request, Payer payer);
+
+  void scan_tree_if_wanted(bool has_waited);
   // True if the versions that the last scan of the whole tree has recorded can still revalidate entries. That ends when
   // the floor rises, or when a commit covers the whole tree.
   bool is_tree_confirmed() const;
   void scan_tree(const ReadStart& start);
+  size_t allowed_tree_requests(size_t limit) const;
   size_t allowed_workers() const;
-  void scan_plan();
-  void explore(PathView path);
   // Handles a failed scan: sets the warning and the time of the next attempt. Returns the pause until that attempt, in
   // nanoseconds.
   int64_t back_off(const Error& error, int64_t max_pause_ns);
@@ -89,8 +120,6 @@ class Scanner final : public ScanListener {
   const FillCoordinator& fills_;
   const std::shared_ptr<KeyLister> lister_;
   const std::function<void(const Error&, int64_t pause_ms)> on_tree_scan_failure_;
-  const int64_t requests_per_minute_;
-  const size_t max_requests_;
   const int64_t period_ns_;
   std::atomic<int>& active_scanners_;
   // A ring buffer with the estimated end times of the latest version checks that readers have sent. allowed_workers()
@@ -100,14 +129,16 @@ class Scanner final : public ScanListener {
 
   // Only the scanner's thread uses the members from here to `mutex_`.
   ScanPlan plan_;
+  Scan scan_;
   bool was_exclusive_ = false;  // whether the mount was exclusive in the previous step()
   bool is_in_use_ = false;
-  uint64_t lookups_ = 0;  // the sum of the mount's hits and misses at the previous step()
   int64_t in_use_until_ns_ = 0;
-  int64_t lease_kept_at_ns_ = 0;
+  Deadline next_due_at_ = Deadline::at_ns(0);  // when the plan is next asked for a page that is due
+  Sweep sweep_;
+  Refusals refusals_;
   ScanBudget budget_;
   int64_t refilled_at_ns_;
-  // The time at which the next scan is due. report() sets the first value, before it starts the scanner's thread.
+  // No request is sent before this time, which lies in the future after a failure or a tree scan.
   int64_t next_scan_ns_ = 0;
   int64_t failures_ = 0;  // the number of consecutive scans that have failed
   // True if a reader has asked for a scan of the whole tree, which may have to wait until the budget allows it.
@@ -115,12 +146,6 @@ class Scanner final : public ScanListener {
   // The stamp and time at which the last scan of the whole tree began. The stamp is empty if that scan has failed.
   ReadStart tree_scan_;
   size_t tree_requests_ = 1;  // the requests that the next tree scan is expected to need
-  // The stamp from just before the last periodic scan. Before the first one, it is the stamp from just before the first
-  // explore(). If the floor rises above this stamp, the scans' results are useless, so the keys must be listed again.
-  Stamp scanned_at_;
-  size_t needed_requests_ = 0;    // the requests that the next periodic scan is expected to need
-  size_t listing_requests_ = 0;   // the part of `needed_requests_` that is for cover_listings()
-  size_t explored_requests_ = 0;  // the requests that explore() has sent since the last periodic scan
 
   mutable Mutex mutex_;
   std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);

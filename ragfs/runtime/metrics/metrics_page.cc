@@ -113,6 +113,7 @@ void add_coordination_metrics(MetricsPage& page, const CacheMountReport& mount) 
   page.add("ragfs_cache_coordination_degraded", mount.is_degraded ? 1 : 0, labels);
   page.add("ragfs_cache_coordination_epoch_changes_total", static_cast<double>(status.epoch_changes), labels);
   page.add("ragfs_cache_coordination_gaps_total", static_cast<double>(status.gaps), labels);
+  page.add("ragfs_cache_scans_behind", mount.scan_warning.empty() ? 0 : 1, labels);
   page.add("ragfs_cache_exclusive", mount.is_exclusive ? 1 : 0, labels);
   for (size_t cause = 0; cause < kFloorCauseNames.size(); ++cause) {
     page.add("ragfs_cache_coordination_floor_rises_total", static_cast<double>(status.floor_rises[cause]),
