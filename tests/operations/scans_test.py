@@ -128,10 +128,16 @@ client.mount("s3fs", "/m", {"bucket": "tree", "prefix": "some/prefix", "endpoint
                             "access_key_id": os.environ["AWS_ACCESS_KEY_ID"],
                             "secret_access_key": os.environ["AWS_SECRET_ACCESS_KEY"],
                             "content_revalidate_ms": 60000})
+def visit(entries):
+    for entry in entries:
+        (client.stat if entry["info"]["isDir"] else client.read)(entry["path"])
 def misses_of_a_walk():
     before = client.cache_stats()["misses"]
-    for entry in client.tree_directory("/m", show_hidden=True):
-        (client.stat if entry["info"]["isDir"] else client.read)(entry["path"])
+    for top in ("a", "a-b", "\u4e2d"):
+        visit(client.tree_directory(f"/m/{top}", show_hidden=True))
+    # No page can confirm a listing below a name that has two spellings, so only the files there are read.
+    for number in range(10):
+        client.read(f"/m/a@b/d{number}/x+y.md")
     return client.cache_stats()["misses"] - before
 cold = misses_of_a_walk()
 time.sleep(9)
