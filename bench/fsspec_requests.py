@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import fsspec
-import numpy  # type: ignore[import-not-found]
-import pandas  # type: ignore[import-untyped]
+import numpy
+import pandas
 
 from delayed_s3 import BUCKET, into_rounds
 from harness.delaying_proxy import DelayingProxy
