@@ -31,7 +31,8 @@ FILES = {
 def sent(minio, s3_root, tmp_path, monkeypatch):
     with S3Proxy(minio) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
-        ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", FILES), "/")
+        # A scan confirms only escaped keys, which --root does not write.
+        ragfs(*configured(tmp_path, {}), "import", make_tree(tmp_path / "source", FILES), "/")
         proxy.requests.clear()
         yield proxy.requests
 

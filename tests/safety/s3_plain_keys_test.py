@@ -62,8 +62,8 @@ def test_escaped_keys_keep_their_names(minio, tmp_path):
     assert objects_below(minio, "p/") == {**old, **changed, "d+/c#": "imported"}
     assert succeeds(*ROOT, "ls", "/d+").split() == ["a@", "b", "c#"]
     assert len(succeeds(*ROOT, "grep", "imported", "/").splitlines()) == 2
-    run("mv -T /d+ /e+", "mv /C++.md /D++.md", "rm /f#")
-    assert objects_below(minio, "p/").keys() == {"D++.md", "e!2B/", "e+/", "e+/a!40", "e+/b", "e+/c#"}
+    run("rm /e+", "mv /d+ /e+", "mv /C++.md /D++.md", "rm /f#")
+    assert objects_below(minio, "p/").keys() == {"D++.md", "e+/", "e+/a!40", "e+/b", "e+/c#"}
     run("rm /e+/a@ /e+/b /e+/c#", "rm /e+")
     assert objects_below(minio, "p/").keys() == {"D++.md"}
 

@@ -194,10 +194,10 @@ std::vector<KeyLookup::Found> KeyLookup::head_many(const Context& ctx, std::span
   std::vector<PathView> missing_paths;
   const auto make_request = [&](size_t i) -> S3Request {
     std::string key = *codec_.file_key(paths[i]);
-    // Lock files are usually absent, and so is the escaped key of a file that has another spelling.
-    const bool may_be_absent = is_internal_name(paths[i].name()) || codec_.is_escaped(paths[i]);
-    if (may_be_absent) return Bucket::lookup_request(std::move(key));
-    return {.method = "HEAD", .key = std::move(key), .caller_proves_absence = true};
+    // Lock files are usually absent, and so are escaped keys in a mount that writes plain ones.
+    if (is_internal_name(paths[i].name()) || may_get_plain_key(paths[i])) return Bucket::lookup_request(std::move(key));
+    // Another spelling counts only once the absence of the escaped key is proven.
+    return {.method = "HEAD", .key = std::move(key), .caller_proves_absence = !codec_.is_escaped(paths[i])};
   };
   bucket_.send_all(ctx, paths.size(), make_request, [&](size_t i, Result<S3Response> response) {
     found[i].needs_proof = response && response->is_unproven_absence();
