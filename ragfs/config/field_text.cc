@@ -56,18 +56,25 @@ void append_yaml(const Section& section, const void* owner, const std::string& p
   }
 }
 
-void append_markdown(const Section& section, const void* owner, const std::string& path, std::string& out) {
-  out += fmt::format("\n### {}\n\n{}\n\n| key | default | allowed | change by | description |\n|---|---|---|---|---|\n",
-                     path.empty() ? "top" : "`" + path + "`", section.description);
+// A subsection has no row, because its own table follows. Most tables have no key that a reload can change, and so need
+// no column for that.
+void append_key_table(const Section& section, const void* owner, const std::string& path, std::string& out) {
+  const bool has_reloadable = std::ranges::any_of(section.fields, &Field::reloadable);
+  std::string rows;
   for (const Field& field : section.fields) {
-    if (field.kind == FieldKind::section || field.kind == FieldKind::section_list) {
-      out += fmt::format("| `{}` | | {} | | {} |\n", field.name, allowed_text(field), field.description);
-      continue;
-    }
+    if (field.kind == FieldKind::section || field.kind == FieldKind::section_list) continue;
     const std::string value = field.required ? "required" : "`" + field_value_text(field, owner) + "`";
-    out += fmt::format("| `{}` | {} | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
-                       field.reloadable ? "SIGHUP" : "restart", field.description);
+    const char* change_by = field.reloadable ? " SIGHUP |" : " restart |";
+    rows += fmt::format("| `{}` | {} | {} |{} {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
+                        has_reloadable ? change_by : "", field.description);
   }
+  if (rows.empty()) return;
+  out += fmt::format("\n### `{}`\n\n{}\n\n| key | default | allowed |{} description |\n|---|---|---|{}---|\n{}", path,
+                     section.description, has_reloadable ? " change by |" : "", has_reloadable ? "---|" : "", rows);
+}
+
+void append_markdown(const Section& section, const void* owner, const std::string& path, std::string& out) {
+  append_key_table(section, owner, path, out);
   const MountConfig mount;  // supplies the defaults for the lists of mounts and backups
   for (const Field& field : section.fields) {
     const std::string field_path = key_path_in(path, field.name);
