@@ -5,6 +5,7 @@ epoch record count as requests, but not as rounds, because they run in the backg
 """
 
 import asyncio
+import gc
 import io
 import random
 import tempfile
@@ -57,6 +58,7 @@ def count(name: str, proxy: DelayingProxy, direct: Any, tree: Path) -> dict[str,
 
     def measure(row: str, files: dict[str, bytes], call: Callable[[Any, str], object], left: int) -> Any:
         """Runs `call` on a prefix that has `files`. Afterwards, its directory d must have `left` files."""
+        gc.collect()  # s3fs cannot close an earlier client if the proxy's thread collects it
         prefix = f"{BUCKET}/requests/{name}/{row}"
         direct.pipe({f"{prefix}/{path}": data for path, data in files.items()})
         options = {"root": f"s3://{prefix}"} if name == "ragfs" else {}
