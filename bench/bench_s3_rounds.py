@@ -64,6 +64,7 @@ HAS_NEW_LOCKS = RELEASE >= (0, 5, 3)
 ROWS = [
     SNAPSHOT,
     *WRITES,
+    "paused_import",
     "move",
     *READS,
     "configured_import",
@@ -176,7 +177,7 @@ class Subject:
                 self._bucket.set_object(f"{self.name}/default/user/default/settings/user_config.json", b"{}")
             if operation in READS:
                 self._read(operation)
-            elif operation == "configured_import":
+            elif operation.endswith("_import"):
                 self._import(operation)
             else:
                 steps[operation]()
@@ -272,6 +273,7 @@ class Subject:
         import_files(self.server, f"before_{operation}", 1, 1)
         for number in range(1 if self._options.quick else 3):
             self.server.wait_for_queues()
+            time.sleep(PAUSE_S * operation.startswith("paused_"))
             self._measure(operation, lambda: import_files(self.server, f"{operation}{number}"))
         self.server.wait_for_queues()
 
@@ -301,7 +303,7 @@ def plan(rows: list[str], options) -> dict[str, list[str]]:
     operations = defaultdict(list)
     for server, operation in map(split_key, rows):
         operations[server].append(operation)
-        is_slow = options.quick and operation in ("commit", "import", "configured_import", "move")
+        is_slow = options.quick and operation.endswith(("commit", "import", "move"))
         if server == "ours" and not (options.trace or options.show_rounds or is_slow):
             operations["upstream"].append(operation)
     return operations
