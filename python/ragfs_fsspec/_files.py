@@ -91,6 +91,7 @@ class Reader(io.BufferedReader):
 
     DuckDB's threads each call seek() and then read() on one object, without a lock. A read therefore starts at the
     position of its own thread's seek(). If that thread has no unused seek, it continues where any thread has stopped.
+    Such a read shows that the threads take turns, as in asyncio.to_thread(), so all earlier seeks are then obsolete.
     """
 
     mode = "rb"
@@ -101,7 +102,6 @@ class Reader(io.BufferedReader):
         # The unused seeks, by the kernel's ID of their thread. A new thread would get the Python ID of an ended one,
         # and a thread that C++ has started loses its threading.local after each call.
         self._seeks: dict[int, int] = {}
-        self._last_seeker = 0  # the thread whose seek has set the shared position, unless a read has followed
         raw = self._open_raw(tree)
         super().__init__(raw, block_bytes if isinstance(raw, _Ranges) else io.DEFAULT_BUFFER_SIZE)
 
@@ -115,8 +115,11 @@ class Reader(io.BufferedReader):
             if whence == os.SEEK_CUR:
                 offset, whence = self.tell() + offset, os.SEEK_SET
             position = super().seek(offset, whence)
-            self._last_seeker = threading.get_native_id()
-            self._seeks[self._last_seeker] = position
+            if (offset, whence) == (0, os.SEEK_END):
+                # Nothing can be read there, and another thread may rewind the file before this one reads.
+                self._seeks.pop(threading.get_native_id(), None)
+            else:
+                self._seeks[threading.get_native_id()] = position
             return position
 
     def tell(self) -> int:
@@ -129,8 +132,7 @@ class Reader(io.BufferedReader):
                 if (position := self._seeks.pop(threading.get_native_id(), None)) is not None:
                     super().seek(position)
                 else:
-                    self._seeks.pop(self._last_seeker, None)  # this read uses the seek of that thread
-                self._last_seeker = 0
+                    self._seeks.clear()
             return read(self, argument)
 
     def read(self, size: int | None = -1) -> bytes:

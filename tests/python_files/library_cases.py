@@ -65,6 +65,17 @@ def test_a_thread_without_a_seek_continues_where_any_thread_has_stopped(fs):
         assert file.read(1) == b"1" and other.submit(file.read).result() == b"23456789"
 
 
+def test_threads_that_take_turns_do_not_return_to_an_obsolete_seek(fs):
+    fs.pipe("/a", b"0123456789")
+    with fs.open("/a") as file, ThreadPoolExecutor(1) as second, ThreadPoolExecutor(1) as third:
+        assert file.seek(0, io.SEEK_END) == 10
+        second.submit(file.seek, 0).result()
+        assert file.read(2) == b"01"
+        file.seek(0)
+        second.submit(file.seek, 4).result()
+        assert third.submit(file.read, 2).result() == b"45" and file.read(2) == b"67"
+
+
 def open_array(root: str, path: str):
     return zarr.open_array(f"ragfs://{path}", mode="w", shape=4, chunks=2, dtype="i4", storage_options={"root": root})
 
