@@ -278,10 +278,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         if isinstance(file, Reader):
             reader = compress(file, mode="r") if compress else file
             return reader if "b" in mode else io.TextIOWrapper(reader, **text_options)
-        if not autocommit:
-            self.transaction.files.append(file)
         try:
             writer = CompressingWriter(compress, file, kind) if compress else file
+            if not autocommit:
+                self.transaction.files.append(writer)
             return writer if "b" in mode else TextWriter(writer, **text_options)
         except BaseException:
             file.discard()  # an unknown encoding, for example, must not empty the file

@@ -494,6 +494,11 @@ class CompressingWriter(_Storing, io.BufferedIOBase):
             self._compressor.close()
             self._compressor = None
 
+    def commit(self) -> None:
+        """Ends the stream first, because the file may still be open at the end of its transaction."""
+        self.close()
+        self._file.commit()
+
     def discard(self) -> None:
         self._file.discard()
 

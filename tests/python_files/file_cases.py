@@ -166,6 +166,15 @@ def test_transaction(fs):
     assert fs.cat("/*") == {"/b": b"2", "/c": b"3", "/d": b"4"}
 
 
+@pytest.mark.parametrize("mode", ["w", "a"])
+def test_a_transaction_completes_a_compressed_file_that_is_still_open(fs, mode):
+    with fs.transaction:
+        file = fs.open("/a.gz", mode, compression="gzip")
+        file.write("text")
+    file.close()
+    assert gzip.decompress(fs.cat("/a.gz")) == b"text"
+
+
 def test_a_commit_that_fails_ends_the_transaction(fs):
     for in_block in (True, False):
         with pytest.raises(FileExistsError), fs.transaction if in_block else contextlib.nullcontext():
