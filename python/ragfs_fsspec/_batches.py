@@ -1,6 +1,7 @@
 """Writes and removes many files with the module's batches, in which one listing replaces the checks of each file.
 
 A batch is not atomic. If one of its files fails, the others are still changed, and the first error is raised.
+Batches that have not started are then dropped, unless the error is only that a file to remove is missing.
 Thread safety: no shared state.
 """
 
@@ -82,15 +83,19 @@ def put_small(tree: _Tree, stage: Pairs, copies: Pairs, callback: Callback) -> P
     return [(source, target) for source, target in stage if target not in sizes and target not in implied]
 
 
-def remove(tree: _Tree, names: Iterable[str], accepted_risk: int, recursive: bool = False) -> None:
-    """Removes files and empty directories. With `recursive`, a name may also have become a directory with entries."""
+def remove(tree: _Tree, names: Iterable[str], accepted_risk: int, recursive: bool = False) -> list[FileNotFoundError]:
+    """Removes files and empty directories, and returns the errors of the missing ones.
 
-    def remove_batch(batch: list[str]) -> None:
+    With `recursive`, a name may also have become a directory with entries.
+    """
+
+    def remove_batch(batch: list[str]) -> list[FileNotFoundError]:
         errors = dict(zip(batch, tree.remove_many(batch, accepted_risk)))
         for name, error in errors.items():
             if error is not None and recursive and error.errno == errno.ENOTEMPTY:
                 tree.remove(name, True, accepted_risk)
-            elif error is not None:
+            elif error is not None and not isinstance(error, FileNotFoundError):
                 raise error
+        return [error for error in errors.values() if isinstance(error, FileNotFoundError)]
 
-    list(_in_batches(remove_batch, dict.fromkeys(names, 0)))
+    return [error for missing in _in_batches(remove_batch, dict.fromkeys(names, 0)) for error in missing]

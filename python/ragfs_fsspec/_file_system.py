@@ -404,6 +404,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         self._tree.remove(self._strip_protocol(path), False, self._accepted_risk)
 
     def rm(self, path: Names, recursive: bool = False, maxdepth: int | None = None) -> None:
+        """A missing name raises FileNotFoundError, but only after the other names have been removed."""
         self._refuse_empty_name(path)
         if recursive and maxdepth is None:
             names = set(_bulk.expand(self, path, False, None, is_removed=True))
@@ -414,8 +415,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
         # A refusal says that nothing was changed, so it must precede the first removal.
         self._tree.check_removals(sorted(names - {"/"}), False, self._accepted_risk)
-        _batches.remove(self._tree, names - directories, self._accepted_risk)
+        missing = _batches.remove(self._tree, names - directories, self._accepted_risk)
         self._remove_emptied(directories)
+        if missing:
+            raise missing[0]
 
     def _refuse_empty_name(self, paths: Names) -> None:
         if "" in _bulk.as_list(paths):
@@ -427,13 +430,22 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
                 return self.isfile(name)
             return False
 
+        def remove_tree(name: str) -> FileNotFoundError | None:
+            try:
+                self._tree.remove(name, True, self._accepted_risk)
+            except FileNotFoundError as error:
+                return error
+            return None
+
         files = set(itertools.compress(names, _bulk.concurrently(is_file, names))) if len(names) > 1 else set()
         others = [name for name in names if name not in files]
         if len(names) > 1:
             self._tree.check_removals(sorted(files), False, self._accepted_risk)
             self._tree.check_removals(others, True, self._accepted_risk)
-        _batches.remove(self._tree, files, self._accepted_risk, recursive=True)
-        list(_bulk.concurrently(lambda name: self._tree.remove(name, True, self._accepted_risk), others))
+        missing = _batches.remove(self._tree, files, self._accepted_risk, recursive=True)
+        missing += filter(None, _bulk.concurrently(remove_tree, others))
+        if missing:
+            raise missing[0]
 
     def _remove_emptied(self, directories: set[str]) -> None:
         for directory in sorted(directories - {"/"}, reverse=True):

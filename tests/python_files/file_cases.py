@@ -155,6 +155,16 @@ def test_a_file_in_a_reference_cycle_is_stored_whole(fs, compression, size):
     assert fs.read_text("/a", compression=compression) == "x" * size
 
 
+@pytest.mark.parametrize("recursive", [False, True])
+def test_a_missing_name_does_not_stop_the_removal_of_a_list(fs, monkeypatch, recursive):
+    monkeypatch.setattr("ragfs_fsspec._batches.MAX_FILES", 1)
+    monkeypatch.setattr("ragfs_fsspec._bulk.BATCH_SIZE", 1)
+    fs.pipe({"/b/file": b"", "/c/file": b""})
+    with pytest.raises(FileNotFoundError, match="/a"):
+        fs.rm(["/a", "/b", "/c"] if recursive else ["/a", "/b/file", "/c/file"], recursive=recursive)
+    assert fs.find("/") == []
+
+
 def test_transaction(fs):
     with pytest.raises(RuntimeError), fs.transaction:
         fs.pipe("/a", b"1")
