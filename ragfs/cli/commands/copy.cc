@@ -16,6 +16,7 @@
 #include "ragfs/cli/transfer/tree_copy.h"
 #include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/with_parents.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::cli {
@@ -113,7 +114,7 @@ class InTreeCopier final : public Copier {
     const bool needs_own_mode = dir.mask != 0 || (keeps_privacy_ && std::ranges::any_of(children, is_private));
     if (!is_root && !needs_own_mode && std::ranges::any_of(children, is_readable)) return std::vector<FileInfo>();
     Result<void> created;
-    if (!is_root) created = fs_.ensure_parent_dirs(context_, dir.to, kDefaultDirMode);
+    if (!is_root) created = create_missing_parents(fs_, context_, dir.to);
     if (created) created = fs_.mkdir(context_, dir.to, mode_for_directory(dir));
     if (!created && created.error().code == ErrorCode::already_exists) {
       const Result<FileInfo> existing = fs_.stat(context_, dir.to);

@@ -25,6 +25,7 @@
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/file_size_limit.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/with_parents.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
 #include "ragfs/runtime/tree/root_config.h"
@@ -425,7 +426,7 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
       root.existing = *info;
     } else if (info.error().code != ErrorCode::not_found) {
       return report_path_error(session, "import", to, info.error());
-    } else if (const Result<void> created = instance.fs().ensure_parent_dirs(context, to, kDefaultDirMode); !created) {
+    } else if (const Result<void> created = create_missing_parents(instance.fs(), context, to); !created) {
       return report_path_error(session, "import", to, created.error());
     }
     StoredDigests digests(instance);

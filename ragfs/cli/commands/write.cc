@@ -20,6 +20,7 @@
 #include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/fs/append_or_create.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/with_parents.h"
 
 namespace ragfs::cli {
 namespace {
@@ -138,7 +139,7 @@ class WriteInput {
 Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, PathView path, const WriteInput& input,
                                        const WriteOptions& options) {
   if (options.parents) {
-    RAGFS_RETURN_IF_ERROR(fs.ensure_parent_dirs(context, path, kDefaultDirMode));
+    RAGFS_RETURN_IF_ERROR(create_missing_parents(fs, context, path));
   }
   const ScopedUmask umask(mask_of_host_path(options.from_file));
   if (input.is_streamed()) {
@@ -217,7 +218,7 @@ ExitCode run_mkdir(Session& session, const MkdirOptions& options) {
       session, "mkdir", options.paths, [&](Instance& instance, const Context& context, PathView path) {
         FileSystem& fs = instance.fs();
         if (options.parents) {
-          if (auto created = fs.ensure_parent_dirs(context, path, kDefaultDirMode); !created) {
+          if (auto created = create_missing_parents(fs, context, path); !created) {
             return report_path_error(session, "mkdir", path, created.error());
           }
         }
