@@ -103,7 +103,19 @@ def pairs(
         keeps_name = len(sources) == 1
     else:
         keeps_name = not _names.means_contents(given[0]) and is_directory_target(target_fs, as_list(target)[0])
-    return list(zip(sources, other_paths(sources, targets[0], exists=keeps_name)))
+    copies = list(zip(sources, other_paths(sources, targets[0], exists=keeps_name)))
+    return copies if is_removed else _omitted_directories(copies, targets[0]) + copies
+
+
+def _omitted_directories(copies: list[tuple[str, str]], top: str) -> list[tuple[str, str]]:
+    """A pattern can select files without their directories, whose copies must not get more readers either."""
+    implied = {
+        pair
+        for source, target in copies
+        for pair in zip(_names.ancestors(source), _names.ancestors(target))
+        if pair[1].startswith(top.rstrip("/") + "/") and pair[1] != top
+    }
+    return sorted(implied.difference(copies))
 
 
 def is_directory_target(fs: AbstractFileSystem, target: str) -> bool:

@@ -59,6 +59,13 @@ def test_the_files_of_a_private_directory_stay_private_in_a_public_one(fs, root,
     assert [stat.S_IMODE(Path(root, name).stat().st_mode) for name in ("public", "public/inner")] == [0o755, 0o600]
 
 
+@pytest.mark.parametrize("method", ["get", "put", "copy"])
+def test_a_pattern_that_selects_only_files_keeps_their_directory_private(fs, root, method):
+    make_originals(Path(root, "d"))
+    getattr(fs, method)(f"{root * (method == 'put')}/d/**", f"{root * (method == 'get')}/e/")
+    assert modes_below(Path(root, "e")) == MODES | {"closed/inner": 0o600}
+
+
 @pytest.mark.parametrize("size", [1, 17 << 20])
 def test_one_private_file_also_in_a_transaction(fs, root, tmp_path, size):
     (tmp_path / "secret").touch(0o600)
