@@ -92,6 +92,14 @@ def test_the_404_of_a_proxy_proves_no_absence(store, tmp_path, page):
     assert objects_below(store.minio, "") == FILES
 
 
+def test_a_missing_bucket_proves_no_absence_of_a_file(store, tmp_path):
+    reply = (404, {"Content-Type": "application/xml"}, b"<Error><Code>NoSuchBucket</Code></Error>")
+    for matches in (reads("/d/a"), on("DELETE", "/d/a")):
+        store.answer(matches, reply)
+        assert "bucket" in ragfs(*cli(tmp_path, store.url, "p"), "rm", "-f", "/local/d/a", code=3).stderr
+    assert objects_below(store.minio, "") == FILES
+
+
 def test_one_404_of_a_proxy_loses_nothing(store, tmp_path):
     store.answer(on("GET"), PAGES["text"], times=1)
     results, _ = module_calls(store.url, "p", [["read", "/local/d/a"]])

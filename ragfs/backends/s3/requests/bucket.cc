@@ -68,10 +68,8 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
 
 Result<std::optional<Bucket::Content>> Bucket::parse_body(Result<S3Response> response) const {
   RAGFS_RETURN_IF_ERROR(response);
-  // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
-  const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
-  if (absent || response->is_stored_directory()) return std::nullopt;
+  if (response->status == 404 || response->is_stored_directory()) return std::nullopt;
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
   const ObjectMeta meta = meta_from(response->http, response->http.body.size(), config());
   return Content{Bytes::from_string(std::move(response->http.body)), meta};

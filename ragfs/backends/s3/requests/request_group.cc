@@ -544,6 +544,10 @@ Result<S3Response> RequestGroup::wait(size_t id) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_wrong, is_wrong_refusal(*endpoint_, *this, request, *result));
     if (is_wrong && adapt_request(endpoint_->features, request)) return run(std::move(request));
   }
+  // A proxy may have sent only this request to another store, so a missing bucket says nothing about the object.
+  if (result && result->error && result->error->code == "NoSuchBucket" && !request.key.empty() && !request.is_probe) {
+    return std::unexpected(error_of(*result, describe_request(request), endpoint_->config));
+  }
   if (result && request.is_lookup) return complete_lookup(request, *std::move(result));
   const bool needs_proof = result && result->is_unproven_absence() && !request.caller_proves_absence;
   if (result && request.method == "HEAD" && (result->status == 400 || needs_proof)) {
