@@ -136,7 +136,7 @@ Result<void> check_viking_account(const Config& config, const Context& ctx, Path
   const Result<Path> directory = Path::join(PathView(), account);
   if (!directory) return {};  // path_of_viking_uri() refuses the name
   const Result<FileStatus> status = (*backend)->stat(ctx, *directory);
-  if (status || status.error().code != ErrorCode::not_found) return {};
+  if (status ? status->info.is_dir() : status.error().code != ErrorCode::not_found) return {};
   std::vector<std::string> names;
   for (const FileInfo& entry : (*backend)->read_dir(ctx, PathView()).value_or(std::vector<FileInfo>())) {
     const bool is_account = is_viking_identifier(entry.name) && !entry.name.starts_with('_');

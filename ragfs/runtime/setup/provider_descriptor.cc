@@ -126,8 +126,8 @@ constexpr ProviderDescriptor kMooncakeDescriptor{
     .private_directories = [](const CacheConfig& cache) { return std::vector{cache.mooncake.ssd_dir}; },
     .memory = mooncake_memory,
     .failure_hint =
-        "check that Mooncake's master, storage nodes and metadata server are reachable; after a crash, a "
-        "storage node first waits up to a minute for the master to forget the old process",
+        "check that Mooncake's master, storage nodes and metadata server are reachable and have the client's "
+        "version; after a crash, a storage node first waits up to a minute for the master to forget the old process",
     .disk_in_use_hint = "change ssd_dir, or stop the other process and restart this one",
     .is_engine = true,
 };
