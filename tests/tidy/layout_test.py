@@ -97,12 +97,12 @@ def test_reachable_from_cmake():
 
 
 def in_a_cmake_list(name: str) -> bool:
-    """For optional targets: whether a CMakeLists.txt in the file's folder or its parent names or globs the file."""
+    """For optional targets: whether a CMake file in the file's folder or its parent names or globs the file."""
     path = Path(name)
     lists = f"{path.parent}/CMakeLists.txt"
     if lists not in source.files():
-        outer = f"{path.parent.parent}/CMakeLists.txt"
-        return outer in source.files() and f"{path.parent.name}/{path.name}" in source.text(outer)
+        others = [f"{path.parent.parent}/CMakeLists.txt", f"{path.parent}/Plugin.cmake"]
+        return any(f"{path.parent.name}/{path.name}" in source.text(one) for one in others if one in source.files())
     text = source.text(lists)
     globs = [pattern.replace("*", ".*") for pattern in re.findall(r"(\*\w*\.cc)\b", text)]
     return bool(re.search(rf"\b{re.escape(path.stem)}\b", text)) or any(re.fullmatch(g, path.name) for g in globs)
