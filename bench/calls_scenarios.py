@@ -296,7 +296,7 @@ def awaited(site: Site) -> None:
     async def play() -> None:
         for method, arguments in calls.items():
             in_thread = partial(asyncio.to_thread, getattr(site.client, method))
-            call = getattr(site.client, f"{method}_async", in_thread)
+            call: Callable[..., Any] = getattr(site.client, f"{method}_async", in_thread)
             await call(*arguments, ctx=CTX)
             for _ in range(site.repeats):
                 with site.timed(method):
