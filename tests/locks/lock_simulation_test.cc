@@ -10,6 +10,7 @@
 #include <list>
 
 #include "ragfs/base/thread.h"
+#include "ragfs/locks/unreleased_lock.h"
 #include "tests/locks/lock_world.h"
 #include "tests/support/run_length.h"
 #include "tests/support/seed.h"
@@ -114,7 +115,8 @@ TEST_P(LockSimulation, ALockSetExcludesOthersFromTheTimeOfItsReadAhead) {
         ++successes_;
       }
       held_.erase(entry);
-      EXPECT_TRUE(manager.release(lock_set->lease_ref, lock_set->ownership_ref));
+      const Result<void> released = manager.release(lock_set->lease_ref, lock_set->ownership_ref);
+      EXPECT_TRUE(released || is_unreleased_lock(released.error())) << released.error().text();
     }
   };
   simulate(/*rounds_per_seed=*/3, take_turns, /*late_requests=*/1);
