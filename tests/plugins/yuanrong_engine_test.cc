@@ -164,8 +164,14 @@ TEST_F(CaseC13, NoStaleReadAfterQuickRestart_NOTSAN) {
   const auto provider = open(worker.config());
   for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
     const std::string value(700'000, static_cast<char>('a' + round));  // large enough to use shared memory
-    ASSERT_TRUE(eventually([&] { return provider->put(CacheKey("file:a"), {"", value}, {}, soon()).has_value(); }));
-    ASSERT_TRUE(provider->get(CacheKey("file:a"), soon()).value().value().view() == value);
+    // A worker of 0.10.1 that has just restarted can drop a value whose put it has confirmed, which is only a miss.
+    ASSERT_TRUE(eventually([&] {
+      if (!provider->put(CacheKey("file:a"), {"", value}, {}, soon())) return false;
+      const GetResult got = provider->get(CacheKey("file:a"), soon());
+      const bool is_hit = got && got->has_value();
+      EXPECT_TRUE(!is_hit || (*got)->view() == value) << "the value is of an earlier round";
+      return is_hit;
+    }));
     worker.kill();
     worker.start();
     EXPECT_TRUE(eventually([&] {
