@@ -756,7 +756,8 @@ def fsspec(result: dict) -> list[str]:
             [labels[name], *(row[f"{fs}_ms"] for fs in names), with_spread(row["speed"], row["spread"])]
             for name, row in result[kind].items()
         ]
-        return table([title, *names.values(), column], [*rows, ["geometric mean", "", "", "", cell(result, key)]])
+        mean = ["geometric mean", *[""] * len(names), cell(result, key)]
+        return table([title, *names.values(), column], [*rows, mean])
 
     calls = {
         "pipe": "`pipe()` of 100 new files",
