@@ -145,6 +145,7 @@ def test_restore_and_go_back(heading, tmp_path):
         poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the backup")
         api.call("DELETE", "fs", uri=NOTE)
         assert api.request("GET", "content/read", uri=NOTE)[0] == 404
+        api.wait_for_queues()  # A job rewrites the summaries, and a restore reports those that differ from the backup.
         poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the trash")
         [warning] = run_commands(server, block("Restore a file", "sh", 0, BACKUP_PAGE)).splitlines()
         assert "content/reindex" in warning and "action=coordination" not in server.log()

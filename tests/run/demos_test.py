@@ -34,7 +34,7 @@ def variables():
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param("openviking", marks=pytest.mark.slow),
+        pytest.param("openviking", marks=pytest.mark.serial),  # on a busy machine, it exceeds the demos' time limit
         "redis",
         "mooncake",
         pytest.param("yuanrong", marks=pytest.mark.serial),

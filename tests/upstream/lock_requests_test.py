@@ -106,8 +106,10 @@ def test_default_settings(start, proxy, minio):
     check_a_write_during_a_move_by_upstream(server, minio)
 
 
+@pytest.mark.serial
 @pytest.mark.parametrize("storage", ["disk", full("s3")])
 def test_five_clients_remove_the_files_of_one_directory(start, proxy, storage):
+    """A removal waits 1 s for the lock of the summaries. On a busy machine, OpenViking holds that lock for longer."""
     check_concurrent_removals(start(on_s3(proxy) if storage == "s3" else {}))
 
 
