@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.7.0"
-COMMIT = "ae4f98f4c38bf042b32f67761f91f7a70814d61c"
+VERSION = "0.8.0"
+COMMIT = "d87f30040ec596e782c2300df758be90598fb9a6"
 
 
 def build_previous_release() -> Path:
