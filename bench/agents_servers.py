@@ -30,15 +30,18 @@ class Variant:
     is_plain: bool = False  # without the guide's backup and ragfs.yaml
     has_lock_files: bool = False  # the single server on S3 otherwise takes the guide's optional step
     has_upstream_cache: bool = False
+    has_default_threads: bool = False  # otherwise it has the guide's `executor_threads`
     engine: str = ""  # holds the cache instead of Redis, which keeps the log
 
 
 UPSTREAM = {"is_ours": False, "is_plain": True}
-# Each server takes the section `server` of its ov.conf from the guide, and thus also its `executor_threads`.
+ONLY_STORAGE = {"is_plain": True, "has_lock_files": True, "has_default_threads": True}
 VARIANTS = {
     "disk": Variant("the guide's server on a disk", "disk", DISK),
     "disk_default": Variant("default settings, no backup", "disk", DISK, is_plain=True),
     "disk_upstream": Variant("upstream on a disk", "disk", DISK, **UPSTREAM),
+    "s3_default": Variant("only the storage is configured", "s3", S3, **ONLY_STORAGE),
+    "s3_upstream_default": Variant("the same with upstream", "s3", S3, is_ours=False, **ONLY_STORAGE),
     "s3_lock_files": Variant("the guide's server on S3", "s3", S3, has_lock_files=True),
     "s3": Variant("the same with locks in memory", "s3", S3),
     "replica": Variant("one of the guide's replicas", "s3", REPLICAS),
@@ -70,6 +73,8 @@ class Deployment(contextlib.ExitStack):
         endpoint = self._proxy.endpoint if self._proxy else ""
         has_memory_locks = variant.heading == S3 and not variant.has_lock_files
         settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, has_memory_locks)
+        if variant.has_default_threads:
+            del settings["server"]["executor_threads"]
         self.executor_threads = settings["server"].get("executor_threads")  # None selects OpenViking's default
         settings |= self.enter_context(FakeModels()).settings()
         storage = settings["storage"]

@@ -30,6 +30,7 @@ REMOVAL_SERVERS = ("disk", "disk_default", "disk_upstream", "s3_lock_files", "re
 QUICK_ROWS, FULL_ROW = {1: (2, 3, 60), TARGET_AGENTS: (5, 5, 220), 64: (2, 8, 60)}, (7, 15, 900)
 # Each ratio is the rate of the first server divided by the rate of the second in the same round.
 RATIOS = {
+    "default_over_upstream": ("s3_default", "s3_upstream_default"),
     "lock_files_over_memory": ("s3_lock_files", "s3"),
     "lock_files_over_upstream": ("s3_lock_files", "replica_upstream"),
     "lock_files_over_redis": ("s3_lock_files", "s3_upstream_redis"),
@@ -176,7 +177,8 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
         in_parallel(Deployment.start, sites)
         count = max(*options.agents, TARGET_AGENTS)
         group = dict(zip(sites, in_parallel(lambda site: Agents(site.name, site.api, count), sites), strict=True))
-        assert len({site.executor_threads for site in sites}) == 1, "the compared servers need equal executor_threads"
+        threads = {site.executor_threads for site in sites if not VARIANTS[site.name].has_default_threads}
+        assert len(threads) <= 1, "the compared servers need equal executor_threads"
         for site, agents in group.items():
             site.api.wait_for_queues()
             result["executor_threads"][site.name] = site.executor_threads

@@ -23,8 +23,8 @@ PAGE = ROOT / "bench/RESULTS.md"
 READMES = ROOT / "README.md", ROOT / "README_CN.md"
 INTRODUCTION = (
     "This page shows how long requests and commands take with RAGFS, and what happens under faults. The sections from "
-    "[hit](#hit) on\nmeasure single components. *Upstream* is OpenViking's own module. S3 is a local server with an "
-    "added delay."
+    "[hit](#hit) on\nmeasure single components. *Upstream* is OpenViking's own module, of version 0.5.2 unless the "
+    "[last section](#origin) names another.\nS3 is a local server with an added delay."
 )
 SUMMARY_NOTE = (
     '"Same" means that the difference is within the [error of the measurement](README.md#method).\n'
@@ -63,6 +63,7 @@ def origins(entries: dict) -> list[str]:
     machines = {}
     for name, entry in entries.items():
         run = f"Commit {entry['commit']} on {entry['date']}{', with `--quick`' if entry['mode'] == 'quick' else ''}"
+        run += f", OpenViking {entry['openviking']}" if "openviking" in entry else ""
         machines.setdefault(machine_of(entry), {}).setdefault(run, []).append(f"[{name}](#{name})")
     return [
         f"{machine}:\n\n" + "\n".join(f"- {run}: {', '.join(links)}" for run, links in runs.items())
@@ -88,15 +89,15 @@ def page(run: dict) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def draw_panel(axes, rows: dict) -> None:
+def draw_panel(axes, rows: dict, ratio: str) -> None:
     """Draws one backend: for each request, a marker at the median and a line between the quartiles."""
     for position, name in enumerate(REQUESTS):
         if position % 2 == 0:
             axes.axhspan(position - 0.5, position + 0.5, color="#f1f1f1", linewidth=0, zorder=0)
         row = rows[name]
-        value = row["ratios"]["default"]
+        value = row["ratios"][ratio]
         colour = FASTER if value >= 1 else SLOWER
-        axes.plot(row["spread"]["default"], [position, position], color=colour, linewidth=1.6)
+        axes.plot(row["spread"][ratio], [position, position], color=colour, linewidth=1.6)
         axes.plot(value, position, "o", color=colour)
         axes.annotate(
             f"{number(value)}×",
@@ -106,7 +107,7 @@ def draw_panel(axes, rows: dict) -> None:
             color=colour,
             fontsize=9,
         )
-    quartiles = [value for row in rows.values() for value in row["spread"]["default"]]
+    quartiles = [value for row in rows.values() for value in row["spread"][ratio]]
     limits = min(*quartiles, 1) / 1.15, max(*quartiles, 2) * 1.15
     axes.axvline(1, color="#444444", linewidth=1, zorder=1)
     axes.set_xscale("log")
@@ -126,11 +127,11 @@ def draw_chart(result: dict, file: Path) -> None:
     figure = Figure(figsize=(8, 4.6))
     panels = figure.subplots(1, 2, sharey=True, width_ratios=(2, 3))
     for axes, (backend, title) in zip(panels, titles.items()):
-        draw_panel(axes, result["rows"][backend])
+        draw_panel(axes, result["rows"][backend], report_sections.DEFAULTS[backend][1])
         axes.set_title(title, fontsize=11)
     panels[0].set_yticks(range(len(REQUESTS)), REQUESTS.values())
     panels[0].set_ylim(len(REQUESTS) - 0.5, -0.5)
-    figure.suptitle("OpenViking with content_revalidate_ms 60000: speed-up over its own module", fontweight="bold")
+    figure.suptitle("OpenViking with default settings: speed-up over its own module", fontweight="bold")
     figure.supxlabel(
         "Below 1×, RAGFS is slower. Medians and quartiles, on logarithmic scales. "
         f"Each has at least {MIN_PLOTTED_ROUNDS} samples.",

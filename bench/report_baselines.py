@@ -8,7 +8,7 @@ import re
 from report_speed import SUMMARY_AGENTS
 from report_tables import number, table
 
-HEADER = ["on S3", "upstream, default", "upstream at its best", "RAGFS, lock files", "RAGFS at its best"]
+HEADER = ["on S3", "upstream, default", "RAGFS, default", "upstream at its best", "RAGFS at its best"]
 REQUEST_LABELS = {
     "read": "read a file again, ms",
     "ls": "list a directory again, ms",
@@ -17,11 +17,10 @@ REQUEST_LABELS = {
 AGENTS_LABEL = "16 agents, turns per second"
 NOT_MEASURED = ["not measured"] * 4
 NOTE = (
-    "*At its best* means path locks in memory. Upstream then runs with and without its Redis cache, and each row shows "
-    "its best result.\nThe servers of a row took turns in one run of [openviking](#openviking) or [agents](#agents). "
-    "RAGFS has `content_revalidate_ms: 60000`.\nWith 16 agents, "
-    "all servers have the production guide's `executor_threads`, and ours "
-    "also have that guide's cache settings and backup."
+    "*Default* means that only the storage is configured. *At its best* means path locks in memory, and 64 executor "
+    "threads for the agents.\nRAGFS then has `content_revalidate_ms: 60000`, and for the agents also the production "
+    "guide's cache disk and backup. Upstream runs with and without its Redis cache, and each row shows the better "
+    "result.\nThe servers of a row took turns in one run of [openviking](#openviking) or [agents](#agents)."
 )
 README_MARKER = "<!-- bench/report.py writes the figures of this table. -->"
 
@@ -31,17 +30,17 @@ def request_cells(entries: dict, name: str) -> list[str]:
     if not row or "default_vs_redis" not in row["ratios"]:  # only a run with all servers in one group has this ratio
         return NOT_MEASURED
     times = row["median_ms"]
-    best = min(times["upstream_default"], times["upstream"], times["redis"])
-    return [number(time) for time in (times["upstream_default"], best, times["ours_default"], times["ours"])]
+    best = min(times["upstream"], times["redis"])
+    return [number(time) for time in (times["upstream_default"], times["ours_checked"], best, times["ours"])]
 
 
 def agents_cells(entries: dict) -> list[str]:
     result = entries.get("agents", {}).get("result", {})
-    if "lock_files_over_redis" not in result:  # only a run with all servers in one group has this ratio
+    if "default_over_upstream" not in result:  # only a run with all servers in one group has this ratio
         return NOT_MEASURED
     rates = {name: row["turns_per_s"] for name, row in result["load"][SUMMARY_AGENTS].items()}
-    best = max(rates["replica_upstream"], rates["s3_upstream"], rates["s3_upstream_redis"])
-    return [number(rate) for rate in (rates["replica_upstream"], best, rates["s3_lock_files"], rates["s3"])]
+    best = max(rates["s3_upstream"], rates["s3_upstream_redis"])
+    return [number(rate) for rate in (rates["s3_upstream_default"], rates["s3_default"], best, rates["s3"])]
 
 
 def cells(entries: dict) -> dict[str, list[str]]:

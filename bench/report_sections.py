@@ -18,15 +18,19 @@ REQUESTS = {
     "session_create": "create a session",
     "import": "import",
 }
+# For each backend: our server with default settings, and its speed-up. A disk ignores `content_revalidate_ms`.
+DEFAULTS = {"local": ("ours_default", "default"), "s3": ("ours_checked", "checked")}
 AGENT_SERVERS = {
     "disk": "disk: the guide's set-up",
     "disk_default": "disk: default settings, no backup",
     "disk_upstream": "disk: upstream",
+    "s3_default": "S3: default settings",
+    "s3_upstream_default": "S3: upstream with default settings",
     "s3_lock_files": "S3: the guide's set-up",
     "replica": "S3: one of the guide's replicas",
     "mooncake": "S3: a replica with Mooncake",
     "yuanrong": "S3: a replica with openYuanrong",
-    "replica_upstream": "S3: upstream",
+    "replica_upstream": "S3: upstream with the guide's threads",
     "s3": "S3, locks in memory: the guide's optional step",
     "s3_upstream": "S3, locks in memory: upstream",
     "s3_upstream_redis": "S3, locks in memory: upstream with its Redis cache",
@@ -44,9 +48,9 @@ OPENVIKING_ROWS = [
     Row("defaults with `durability: none`: local speed-up of a message", "local_message_unsynced"),
     Row("defaults: CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
     Row("defaults: price of the S3 requests of an idle server / upstream's", "idle_dollars_over_upstream"),
-    Row("warm requests that wait for S3", "s3_warm_waits"),
+    Row("with `content_revalidate_ms: 60000`: warm requests that wait for S3", "s3_warm_waits"),
     Row("the same after the pause", "s3_paused_waits"),
-    Row("time on S3 / time on memfs after the pause, geometric mean", "s3_paused_over_floor"),
+    Row("with that setting: time on S3 / time on memfs after the pause, geometric mean", "s3_paused_over_floor"),
     Row("tuned: S3 data requests, sum of the warm rows", "s3_warm_requests"),
     Row("tuned: time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
 ]
@@ -55,23 +59,24 @@ RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 def openviking(result: dict) -> list[str]:
     columns = {
-        "default": "speed-up",
-        "paused": "after a 130 s pause",
-        "checked": "with `content_revalidate_ms: 0`",
+        "paused_checked": "after a 130 s pause",
+        "default": "with `content_revalidate_ms: 60000`",
+        "paused": "the same after the pause",
         "speedup": "tuned speed-up",
         "vs_redis": "tuned, over upstream with its Redis cache",
     }
 
     def requests(backend: str, title: str) -> str:
         ratios = {ratio for row in result["rows"][backend].values() for ratio in row["ratios"]}
-        shown = {ratio: label for ratio, label in columns.items() if ratio != "checked" or ratio in ratios}
+        ours, default = DEFAULTS[backend]
+        shown = {default: "speed-up"} | {key: label for key, label in columns.items() if key in ratios - {default}}
         return table(
             [title, "upstream, ms", "RAGFS, ms", *shown.values(), "control"],
             (
                 [
                     REQUESTS.get(name, name),
                     row["median_ms"]["upstream_default"],
-                    row["median_ms"]["ours_default"],
+                    row["median_ms"][ours],
                     *(with_spread(row["ratios"].get(ratio), row["spread"].get(ratio)) for ratio in shown),
                     row["ratios"].get("control"),
                 ]
@@ -81,8 +86,8 @@ def openviking(result: dict) -> list[str]:
 
     return [
         "![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
-        "Both modules have default settings, except that ours has `content_revalidate_ms: 60000`.\nIn the *tuned* "
-        "columns, both keep their path locks in memory and do not sync.\n"
+        "Both modules have default settings, unless a column says otherwise. In the *tuned* columns, both keep their "
+        "path locks in memory and do not sync, and ours has `content_revalidate_ms: 60000`.\n"
         "The control compares the tuned upstream with itself, so its distance from 1 shows the error.",
         requests("local", "local disk"),
         requests("s3", f"S3, {result['s3_latency_ms']} ms per request"),
@@ -156,7 +161,7 @@ def agents(result: dict) -> list[str]:
         "Upstream has no backup.",
     ]
     if threads := result.get("executor_threads", {}).get("s3"):
-        blocks[-1] += f" All servers on S3, and the one without storage, have the guide's {threads} executor threads."
+        blocks[-1] += f" Except on a disk and with default settings, each server has {threads} executor threads."
     return [
         *blocks,
         f"The first columns have the turns per second. "

@@ -41,8 +41,8 @@ def degraded(case: str) -> Callable:
 
 
 RATIOS = [
-    Ratio("openviking", "upstream", "OpenViking on S3: read", request("s3", "read")),
-    Ratio("openviking", "upstream", "OpenViking on S3: add a message", request("s3", "session_add_message")),
+    Ratio("openviking", "upstream", "OpenViking on S3: read", request("s3", "read", "checked")),
+    Ratio("openviking", "upstream", "OpenViking on S3: add a message", request("s3", "session_add_message", "checked")),
     Ratio(
         "openviking",
         "upstream with its Redis cache",
@@ -53,6 +53,7 @@ RATIOS = [
     Ratio("openviking", "upstream", "OpenViking on a disk: add a message", request("local", "session_add_message")),
     Ratio("openviking", "upstream", "OpenViking on a disk: import", request("local", "import")),
     Ratio("openviking", "upstream", "OpenViking on a disk: first grep", request("local", "cold_grep")),
+    Ratio("agents", "upstream", "16 agents on S3", agents("s3_default", "s3_upstream_default")),
     Ratio("agents", "upstream without a backup", "16 agents on a disk, with a backup", agents("disk", "disk_upstream")),
     Ratio(
         "agents",

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import report
 from declarations import BENCHMARKS
+from harness import openviking_environment
 
 
 def git(*arguments: str) -> str:
@@ -45,6 +46,8 @@ def machine() -> dict:
 def measure(name: str, mode: str) -> dict:
     """Runs one benchmark and returns its entry of results.json: its last line of output as "result", or an "error"."""
     entry = {"mode": mode, "commit": commit(), "date": datetime.date.today().isoformat(), "machine": machine()}
+    if openviking_environment.EXISTING:
+        entry["openviking"] = openviking_environment.VERSION
     command = [report.ROOT / "bench/run", name, *(["--quick"] if mode == "quick" else [])]
     last_line = ""
     with subprocess.Popen(

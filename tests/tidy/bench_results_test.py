@@ -68,19 +68,19 @@ def test_agents_are_compared_with_the_fastest_peer_round_by_round():
 
 def test_the_table_of_baselines_shows_the_best_upstream_of_each_row():
     def request(tuned_ms: int, redis_ms: int) -> dict:
-        times = {"upstream_default": 90, "upstream": tuned_ms, "redis": redis_ms, "ours_default": 2, "ours": 3}
+        times = {"upstream_default": 90, "upstream": tuned_ms, "redis": redis_ms, "ours_checked": 40, "ours": 3}
         return {"median_ms": times, "ratios": {"default_vs_redis": redis_ms / 2}}
 
     requests = {"read": request(80, 5), "ls": request(80, 5) | {"ratios": {}}, "session_add_message": request(20, 30)}
-    rates = {"replica_upstream": 2, "s3_upstream": 10, "s3_upstream_redis": 4, "s3_lock_files": 15, "s3": 25}
+    rates = {"s3_upstream_default": 2, "s3_upstream": 10, "s3_upstream_redis": 4, "s3_default": 5, "s3": 25}
     load = {"16": {name: {"turns_per_s": rate} for name, rate in rates.items()}}
     entries = {
         "openviking": {"result": {"rows": {"s3": requests}}},
-        "agents": {"result": {"load": load, "lock_files_over_redis": 3.75}},
+        "agents": {"result": {"load": load, "default_over_upstream": 2.5}},
     }
     assert list(report_baselines.cells(entries).values()) == [
-        ["90", "5", "2", "3"],
+        ["90", "40", "5", "3"],
         report_baselines.NOT_MEASURED,  # its servers ran in separate groups
-        ["90", "20", "2", "3"],
-        ["2", "10", "15", "25"],
+        ["90", "40", "20", "3"],
+        ["2", "5", "10", "25"],
     ]
