@@ -104,10 +104,10 @@ def pairs(
     else:
         keeps_name = not _names.means_contents(given[0]) and is_directory_target(target_fs, as_list(target)[0])
     copies = list(zip(sources, other_paths(sources, targets[0], exists=keeps_name)))
-    return copies if is_removed else _omitted_directories(copies, targets[0]) + copies
+    return copies if is_removed else omitted_directories(copies, targets[0]) + copies
 
 
-def _omitted_directories(copies: list[tuple[str, str]], top: str) -> list[tuple[str, str]]:
+def omitted_directories(copies: list[tuple[str, str]], top: str) -> list[tuple[str, str]]:
     """A pattern can select files without their directories, whose copies must not get more readers either."""
     implied = {
         pair

@@ -8,7 +8,7 @@ import errno
 import os
 import posixpath
 import shutil
-from collections.abc import Set
+from collections.abc import Sequence, Set
 from typing import TYPE_CHECKING
 
 from ragfs_fsspec import _bulk, _names, _privacy
@@ -50,7 +50,8 @@ def make_directory(fs: "RagfsFileSystem", path: str, mask: int) -> None:
 
 def move(fs: "RagfsFileSystem", path1: Names, path2: Names, recursive: bool, maxdepth: int | None) -> None:
     sources, targets = _bulk.as_list(path1), _bulk.as_list(path2)
-    is_one_name = not (_bulk.is_list(path1) or _bulk.is_list(path2) or _bulk.pattern_of(fs, sources[0], True))
+    has_list = _bulk.is_list(path1) or _bulk.is_list(path2)
+    is_one_name = not (has_list or _bulk.pattern_of(fs, sources[0], True))
     if is_one_name and maxdepth is None:
         source, target = fs._strip_protocol(sources[0]), fs._strip_protocol(targets[0])
         is_contents = _names.means_contents(sources[0]) and fs._checked().isdir(source)
@@ -63,7 +64,7 @@ def move(fs: "RagfsFileSystem", path1: Names, path2: Names, recursive: bool, max
     moves = _bulk.pairs(fs, path1, fs, path2, recursive or is_one_name, maxdepth, is_removed=True)
     if sources and not moves:
         raise OSError(errno.EISDIR, "only directories match; pass recursive=True and no maxdepth", sources[0])
-    _move_each(fs, moves)
+    _move_each(fs, moves, [] if has_list else _bulk.omitted_directories(moves, fs._strip_protocol(targets[0])))
 
 
 def _check(fs: "RagfsFileSystem", source: str, target: str) -> None:
@@ -82,7 +83,8 @@ def _move_one(fs: "RagfsFileSystem", source: str, target: str) -> None:
         fs.rm_file(source)
 
 
-def _move_each(fs: "RagfsFileSystem", moves: list[tuple[str, str]]) -> None:
+def _move_each(fs: "RagfsFileSystem", moves: list[tuple[str, str]], staying: Sequence[tuple[str, str]] = ()) -> None:
+    """`staying` has the directories that the targets need, although their sources stay."""
     moves = [(source, target) for source, target in moves if source != target]
     for source, target in moves:
         _check(fs, source, target)
@@ -90,8 +92,7 @@ def _move_each(fs: "RagfsFileSystem", moves: list[tuple[str, str]]) -> None:
         raise ValueError("the move would overwrite one of its own files; move the files in separate calls")
     # A directory whose entries move one by one is merged with its target, and removed when it is empty.
     parents = {posixpath.dirname(source) for source, _ in moves}
-    for source, target in moves:
-        if source in parents:
-            make_directory(fs, target, _privacy.mask_for_copy(fs._tree, source, target))
+    for source, target in sorted([*staying, *(pair for pair in moves if pair[0] in parents)]):
+        make_directory(fs, target, _privacy.mask_for_copy(fs._tree, source, target))
     list(_bulk.concurrently(lambda pair: _move_one(fs, *pair), [pair for pair in moves if pair[0] not in parents]))
     fs._remove_emptied(parents.intersection(source for source, _ in moves))

@@ -66,6 +66,13 @@ def test_a_pattern_that_selects_only_files_keeps_their_directory_private(fs, roo
     assert modes_below(Path(root, "e")) == MODES | {"closed/inner": 0o600}
 
 
+def test_a_move_by_a_pattern_keeps_the_directory_private(fs, root):
+    make_originals(Path(root, "d"))
+    fs.mv("/d/**", "/e/")
+    assert modes_below(Path(root, "e")) == MODES
+    assert fs.find("/d") == [] and fs.isdir("/d/closed")
+
+
 @pytest.mark.parametrize("size", [1, 17 << 20])
 def test_one_private_file_also_in_a_transaction(fs, root, tmp_path, size):
     (tmp_path / "secret").touch(0o600)
