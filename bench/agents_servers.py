@@ -18,7 +18,7 @@ from harness.openviking_server import Api
 from harness.production_guide import DISK, REPLICAS, S3, VARIABLES, WITH_MODULE_FILE, headers_of, set_up_files
 from harness.redis_server import RedisServer
 from openviking_rows import WARM_TREE
-from openviking_servers import RESOURCES_PATH, UPSTREAM_CACHEFS, BenchServer, redis_section
+from openviking_servers import RESOURCES_PATH, UPSTREAM_CACHEFS, UPSTREAM_TUNING, BenchServer, redis_section
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ VARIANTS = {
     "s3": Variant("the same with locks in memory", "s3", S3),
     "replica": Variant("one of the guide's replicas", "s3", REPLICAS),
     "replica_upstream": Variant("upstream on S3, with lock files", "s3", REPLICAS, **UPSTREAM),
-    "s3_upstream": Variant("upstream on S3, with locks in memory", "s3", S3, **UPSTREAM),
+    "s3_upstream": Variant("upstream on S3, with locks in memory and its content_cache", "s3", S3, **UPSTREAM),
     "s3_upstream_redis": Variant("the same with its Redis cache", "s3", S3, has_upstream_cache=True, **UPSTREAM),
     "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
     "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, engine="mooncake"),
@@ -80,6 +80,8 @@ class Deployment(contextlib.ExitStack):
         storage = settings["storage"]
         if variant.is_plain:
             del storage["agfs"]["backups"]
+        if has_memory_locks and not variant.is_ours:
+            storage["agfs"] |= UPSTREAM_TUNING
         if variant.has_upstream_cache:
             settings["cache"], storage["agfs"]["cachefs"] = redis_section(redis), UPSTREAM_CACHEFS
         if variant.heading == REPLICAS:

@@ -29,6 +29,7 @@ from harness import upstream
 from harness.call_context import ctx_of
 from harness.loop_disk import LoopDisk
 from harness.mirrored import Directory, Process
+from harness.openviking_environment import RELEASE
 from harness.support import wait_until
 from harness.workers import OURS
 
@@ -37,6 +38,7 @@ OLD, NEW = b"an old message\n" * 1000, b"a newer and longer message\n" * 4000
 ROOM_BYTES = 32 << 10  # enough for a lock file, but not for NEW
 WRITERS = 4
 BACKUP_WAIT_S = 15
+COPY_EXISTING = {"reconcile_existing_data": True} if RELEASE >= (0, 5, 3) else {}  # earlier versions always do
 
 
 class Figure(NamedTuple):
@@ -149,7 +151,7 @@ def racing_overwrites(module: Path, writes: int) -> Iterator[Figure]:
     with mounted(module, primary.path) as process:  # upstream copies only the accounts in this file
         process("store", "/local/_system/accounts.json", json.dumps({"accounts": {"acme": {}}}).encode())
     with Process(module=module) as process:
-        process.mount(primary, backup)
+        process.mount(primary, backup, backup_settings=COPY_EXISTING)
         assert wait_until(is_copied, 120)
         process.send("overwrite_in_parallel", [f"/local/{name}" for name in NAMES], contents, writes // WRITERS)
         torn = set()

@@ -12,7 +12,7 @@ from pathlib import Path
 from delayed_s3 import KEY, SECRET, DelayedBucket
 from harness.config import HITS
 from harness.fake_models import FakeModels
-from harness.openviking_environment import Environment
+from harness.openviking_environment import RELEASE, Environment
 from harness.openviking_server import Server, poll, s3_storage
 from harness.redis_server import RedisServer
 from openviking_rows import write_tree
@@ -21,7 +21,9 @@ from paired import in_parallel
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
 NO_SYNC = {"durability": "none"}
-UPSTREAM_CACHEFS = {"backend": "cache", "traversal_mode": "cached_traversal"}  # storage.agfs.cachefs of ov.conf
+# These are storage.agfs.cachefs of ov.conf, and the further keys of storage.agfs with which upstream is fastest.
+UPSTREAM_CACHEFS = {"backend": "cache"} | ({"traversal_mode": "cached_traversal"} if RELEASE < (0, 5, 4) else {})
+UPSTREAM_TUNING = {"content_cache": {"enabled": True}} if RELEASE >= (0, 6, 0) else {}
 
 
 @dataclass(frozen=True)
@@ -38,7 +40,7 @@ VARIANTS = {
     "upstream": Variant("upstream's module"),
     "control": Variant("the same again"),
     "ours": Variant("our module", ours=True),
-    "redis": Variant("upstream's module with its Redis cache and cached_traversal", backends=("s3",)),
+    "redis": Variant("upstream's module with its Redis cache", backends=("s3",)),
     "floor": Variant("our module on memfs", ours=True),
     "upstream_default": Variant("upstream's module with default settings", defaults=True),
     "ours_default": Variant("our module with only `content_revalidate_ms: 60000`", ours=True, defaults=True),
@@ -61,7 +63,8 @@ def redis_section(redis: RedisServer) -> dict:
     The default timeout of 20 ms is too short for a busy host. After one timeout, upstream no longer caches the path.
     """
     parameters = {"endpoints": [redis.url], "password": redis.password, "command_timeout_ms": 1000}
-    return {"provider": "redis", "params": parameters}
+    instance = {"provider": "redis", "params": parameters}
+    return {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance
 
 
 class BenchServer(Server):
@@ -127,6 +130,8 @@ class Servers:
     def _create(self, name: str) -> BenchServer:
         variant, settings, proxy = VARIANTS[name], self._models.settings(), None
         agfs = {} if variant.defaults else {"pathlock": {"provider": "memory"}}
+        if not variant.ours and not variant.defaults:
+            agfs |= UPSTREAM_TUNING
         if name == "floor":
             agfs["backend"] = "memory"
         elif self._backend == "s3":

@@ -19,8 +19,9 @@ NOT_MEASURED = ["not measured"] * 4
 NOTE = (
     "*Default* means that only the storage is configured. *At its best* means path locks in memory, and 64 executor "
     "threads for the agents.\nRAGFS then has `content_revalidate_ms: 60000`, and for the agents also the production "
-    "guide's cache disk and backup. Upstream runs with and without its Redis cache, and each row shows the better "
-    "result.\nThe servers of a row took turns in one run of [openviking](#openviking) or [agents](#agents)."
+    "guide's cache disk and backup. Upstream has its `content_cache`, with and without its Redis cache, and each "
+    "row shows the better result.\nThe servers of a row took turns in one run of [openviking](#openviking) or "
+    "[agents](#agents)."
 )
 README_MARKER = "<!-- bench/report.py writes the figures of this table. -->"
 

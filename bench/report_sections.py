@@ -87,7 +87,8 @@ def openviking(result: dict) -> list[str]:
     return [
         "![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
         "Both modules have default settings, unless a column says otherwise. In the *tuned* columns, both keep their "
-        "path locks in memory and do not sync, and ours has `content_revalidate_ms: 60000`.\n"
+        "path locks in memory and do not sync. Ours then has `content_revalidate_ms: 60000`, and upstream its "
+        "`content_cache`.\n"
         "The control compares the tuned upstream with itself, so its distance from 1 shows the error.",
         requests("local", "local disk"),
         requests("s3", f"S3, {result['s3_latency_ms']} ms per request"),
