@@ -75,7 +75,8 @@ class Site:
         """Creates a directory that is as deep as a session's, because each ancestor adds to the cost of a lock."""
         self._directories += 1
         path = f"/local/{ACCOUNT}/user/default/sessions/{os.getpid()}-{self._directories}"
-        self.client.ensure_parent_dirs(f"{path}/file", ctx=CTX)
+        self.client.ensure_parent_dirs(path, ctx=CTX)
+        self.client.mkdir(path, ctx=CTX)  # Without a marker in S3, 0.6.0's module can fail to lock two files there.
         return path
 
 
