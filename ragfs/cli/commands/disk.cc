@@ -14,6 +14,8 @@ namespace ragfs::cli {
 namespace {
 
 constexpr int64_t kDrainTimeoutMs = 60'000;  // after the grace period, unless --timeout is given
+// libcurl counts in whole milliseconds, so a request can time out just before its deadline.
+constexpr int64_t kEarlyTimeoutNs = 10'000'000;
 
 std::string disk_field(const Console& console, const Json& disk, const char* name) {
   return console.name(disk.at(name).get<std::string>());
@@ -51,7 +53,7 @@ Result<Json> drain_and_wait(const AdminTarget& target, const Json& arguments, De
   while (true) {
     Result<Json> reply = target.call("disks/drain", arguments, deadline);
     if (reply ? reply->at("can_unmount").get<bool>() : reply.error().code != ErrorCode::timeout) return reply;
-    if (deadline.expired()) {
+    if (deadline.remaining_ns() < kEarlyTimeoutNs) {
       return fail(ErrorCode::timeout,
                   fmt::format("{} cannot be unmounted yet. A drain that has started continues; see `ragfs disk list`",
                               arguments.at("directory").get<std::string>()));
