@@ -18,6 +18,8 @@ from xml.etree import ElementTree
 from ctest_progress import Progress
 
 MAX_BATCH_CASES = 40  # they share one timeout
+# The slow tests of these groups start OpenViking's server or clang-tidy. Five at once make servers miss their timeouts.
+CPU_BOUND_GROUPS = {"procedures", "tidy", "upstream"}
 FILTER = "--gtest_filter="
 # CTest's lines, such as " 7/90 Test #12: a.B.c .....***Failed    0.25 sec".
 RESULT_LINE = re.compile(r" *\d+/\d+ Test +#\d+: (?P<name>\S+) [. *]*(?P<status>\w+).*?(?P<seconds>[\d.]+) sec$")
@@ -73,7 +75,10 @@ class Batch:
         if len(self.tests) == 1:
             properties["SKIP_REGULAR_EXPRESSION"] = r"\[  SKIPPED \]|" "\n1 skipped"
         # The longest start first, so that none of them runs alone at the end.
-        properties["COST"] = MAX_BATCH_CASES + 1 if "slow" in self.tests[0]["labels"] else len(self.tests)
+        labels = self.tests[0]["labels"]
+        properties["COST"] = MAX_BATCH_CASES + 1 if "slow" in labels else len(self.tests)
+        if "slow" in labels and CPU_BOUND_GROUPS & labels:
+            properties |= {"COST": MAX_BATCH_CASES + 2, "PROCESSORS": 2}
 
         def quoted(*values) -> str:
             return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)
