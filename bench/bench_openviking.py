@@ -184,6 +184,14 @@ def count_rounds(samples: dict) -> int:
     return len(next(iter(samples.values())).rounds_s)
 
 
+def check_upstream_cache(row: Row, server: BenchServer) -> None:
+    """Only the requests for the tree count, because 0.6.0 also asks S3 for the user's settings."""
+    earlier = len(server.requests)
+    row.request(server, WARM_TREE)
+    asked = [request.text for request in server.requests[earlier:] if f"/{WARM_TREE}/" in request.text]
+    assert not asked, f"upstream's caches do not answer a repeated read: {asked}"
+
+
 def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
     """Returns the row's JSON result. Except in COMMON_ROWS, the servers with default settings form a separate group."""
     is_common = backend == "s3" and row.name in COMMON_ROWS
@@ -219,7 +227,7 @@ def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
             name: times.requests_per_call(row.kind == "warm") for name, times in samples.items() if name != "floor"
         }
         if row.name == "read" and "redis" in samples:
-            assert result["requests"]["redis"]["data"] == 0, "upstream's Redis cache does not answer a repeated read"
+            check_upstream_cache(row, servers.by_name["redis"])
     return result
 
 
@@ -367,7 +375,7 @@ def parse_options():
         "--quick", action="store_true", help="use fewer rounds: about 25 minutes, or 4 with --backends local"
     )
     for option, names in (
-        ("backends", ["local", "s3"]),
+        ("backends", ["s3", "local"]),
         ("rows", [*(row.name for row in ROWS), IDLE_ROW]),
         ("servers", list(VARIANTS)),
     ):
