@@ -573,6 +573,8 @@ def s3_rounds(result: dict) -> list[str]:
         "session": "create a session",
         "commit": "commit a session",
         "import": "import four files",
+        "read": "read a file again",
+        "configured_read": "the same, if the user has a `user_config.json`",
         "move": f"move {result['files']} files",
         "unchanged_snapshot_requests": "requests for a snapshot of as many unchanged files",
         "old_ls": "list 20 directories whose cached abstracts are old, without scans",

@@ -43,9 +43,10 @@ def test_figures_are_the_measured_ones(page):
     rows = results()["openviking"]["result"]["rows"]["s3"]
     read_ms, message_ms = rows["read"]["median_ms"], rows["session_add_message"]["median_ms"]
     figures = [
-        f"{read_ms['ours_default']:.1f} ms",
+        f"{read_ms['ours_checked']:.0f} ms",
+        f"{read_ms['ours_default']:.0f} ms",
         f"{read_ms['upstream_default']:.0f} ms",
-        f"{message_ms['ours_default'] / 1000:.1f} s",
+        f"{message_ms['ours_checked'] / 1000:.1f} s",
         f"{message_ms['upstream_default'] / 1000:.1f} s",
     ]
     assert [figure for figure in figures if f" {figure}" not in prose(page)] == []
