@@ -10,7 +10,7 @@
   failed write has changed it.
 - Killed lock holder: a process with a tree lock gets SIGKILL, and another one keeps trying to write.
 - Racing overwrites: four threads overwrite 50 files that have a backup. The process exits normally, and starts again.
-  A file is lost if its copy still differs after 15 s, or after 330 s under a later OpenViking than 0.5.2.
+  A file is lost if its copy still differs after 15 s. Upstream may still copy it minutes later.
 """
 
 import contextlib
@@ -29,7 +29,6 @@ from harness import upstream
 from harness.call_context import ctx_of
 from harness.loop_disk import LoopDisk
 from harness.mirrored import Directory, Process
-from harness.openviking_environment import RELEASE
 from harness.support import wait_until
 from harness.workers import OURS
 
@@ -37,8 +36,8 @@ NAMES = [f"acme/f{number}" for number in range(50)]
 OLD, NEW = b"an old message\n" * 1000, b"a newer and longer message\n" * 4000
 ROOM_BYTES = 32 << 10  # enough for a lock file, but not for NEW
 WRITERS = 4
-BACKUP_WAIT_S = 15 if RELEASE <= (0, 5, 2) else 330  # the module of 0.6.0 copies only every five minutes
-COPY_EXISTING = {"reconcile_existing_data": True} if RELEASE >= (0, 5, 3) else {}  # earlier versions always do
+BACKUP_WAIT_S = 15
+FIRST_COPY_S = 400  # the module of OpenViking 0.6.0 copies only every five minutes
 
 
 class Figure(NamedTuple):
@@ -152,8 +151,10 @@ def racing_overwrites(module: Path, writes: int) -> Iterator[Figure]:
     with mounted(module, primary.path) as process:  # upstream copies only the accounts in this file
         process("store", "/local/_system/accounts.json", json.dumps({"accounts": {"acme": {}}}).encode())
     with Process(module=module) as process:
-        process.mount(primary, backup, backup_settings=COPY_EXISTING)
-        assert wait_until(is_copied, max(120, BACKUP_WAIT_S))
+        process.mount(primary, backup)
+        for name in NAMES:  # 0.6.0 does not copy the files that it finds at its start
+            process("store", f"/local/{name}", OLD)
+        assert wait_until(is_copied, FIRST_COPY_S)
         process.send("overwrite_in_parallel", [f"/local/{name}" for name in NAMES], contents, writes // WRITERS)
         torn = set()
         while not select.select([process.child.stdout], [], [], 0.001)[0]:

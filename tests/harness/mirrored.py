@@ -68,7 +68,7 @@ class Process:
             raise RuntimeError(error)
         return result
 
-    def mount(self, primary, *backups, backup_settings: dict | None = None, **parameters) -> None:
+    def mount(self, primary, *backups, **parameters) -> None:
         items = [
             {
                 "name": backup.name,
@@ -82,7 +82,7 @@ class Process:
             parameters.update(
                 server_encryption_enabled=primary.encrypted,
                 primary_encryption_enabled=primary.encrypted,
-                backups={"service_name": "test", "items": items, **(backup_settings or {})},
+                backups={"service_name": "test", "items": items},
             )
         self("mount", primary.plugin, "/local", {**primary.parameters, **parameters})
 
