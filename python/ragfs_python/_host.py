@@ -3,12 +3,14 @@
 Thread safety: all functions may be called from any thread.
 """
 
+import contextlib
 import importlib
 import importlib.util
 import inspect
 import logging
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 Release = tuple[int, ...]
@@ -67,6 +69,20 @@ def error(class_name: str, message: str, *details: object) -> Exception:
 
 def is_error(exception: BaseException, class_name: str) -> bool:
     return any(base.__name__ == class_name for base in type(exception).__mro__)
+
+
+@contextlib.contextmanager
+def logging_errors() -> Iterator[None]:
+    """Logs the message of an exception, because OpenViking 0.6.0 logs only the class of one that stops its start.
+
+    Use it only around the extension, whose messages hold no secrets.
+    """
+    try:
+        yield
+    except Exception as failure:
+        if is_caller():
+            log.error("%s", failure)
+        raise
 
 
 def announce(line: str) -> None:

@@ -37,13 +37,14 @@ class Routes:
         self.services = Services(arguments, has_locks=plan.borrows_locks and not locks_need_storage)
         if plan.borrows_queues:
             self.services.client()  # first, so that a wrong setting of a service gets upstream's own error
-        self.native: _extension.Client = _extension.native().Client(
-            arguments.config_path,
-            self._own_config(arguments),
-            arguments.git_config_path,
-            openviking_release=plan.release,
-            borrows_locks=plan.borrows_locks,
-        )
+        with _host.logging_errors():
+            self.native: _extension.Client = _extension.native().Client(
+                arguments.config_path,
+                self._own_config(arguments),
+                arguments.git_config_path,
+                openviking_release=plan.release,
+                borrows_locks=plan.borrows_locks,
+            )
         self.snapshots = Snapshots(arguments, self.mounts, self.native._settings())
         self.queues: BorrowedQueues | None = None
         self.locks: BorrowedLocks | None = None
@@ -110,7 +111,8 @@ class Routes:
         if self.queues and mount.fstype == "queuefs":
             result = self.queues.mount(mount)
         else:
-            result = self.native.mount(mount.fstype, path, parameters)
+            with _host.logging_errors():
+                result = self.native.mount(mount.fstype, path, parameters)
             if self._storage and mount.is_storage:
                 self._share(mount, self._storage)
         self.mounts[mount.path] = mount

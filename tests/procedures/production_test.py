@@ -327,7 +327,7 @@ def check_that_other_writers_are_refused(site: Site, server: Server) -> None:
     second = site.server(S3, has_memory_locks=True)
     with pytest.raises(AssertionError, match="the server exited"):
         second.start()
-    assert "allows only one" in second.log()
+    assert re.search(r"openviking\.ragfs_python.*allows only one", second.log())
     command = ("--config", "ov.conf", "write", "/local/default/resources/f.md", "text")
     assert "allows only one" in ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE, code=7).stderr
 
