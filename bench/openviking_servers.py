@@ -12,7 +12,7 @@ from pathlib import Path
 from delayed_s3 import KEY, SECRET, DelayedBucket
 from harness.config import HITS
 from harness.fake_models import FakeModels
-from harness.openviking_environment import RELEASE, Environment
+from harness.openviking_environment import RELEASE, Environment, cache_section
 from harness.openviking_server import Server, poll, s3_storage
 from harness.redis_server import RedisServer
 from openviking_rows import write_tree
@@ -63,8 +63,7 @@ def redis_section(redis: RedisServer) -> dict:
     The default timeout of 20 ms is too short for a busy host. After one timeout, upstream no longer caches the path.
     """
     parameters = {"endpoints": [redis.url], "password": redis.password, "command_timeout_ms": 1000}
-    instance = {"provider": "redis", "params": parameters}
-    return {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance
+    return cache_section("redis", parameters)
 
 
 class BenchServer(Server):

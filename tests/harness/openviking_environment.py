@@ -37,6 +37,12 @@ VERSION = _version_in(EXISTING) if EXISTING else PINNED_VERSION
 RELEASE = tuple(int(number) for number in re.findall(r"\d+", VERSION)[:3])
 
 
+def cache_section(provider: str, params: dict) -> dict:
+    """The section `cache` of ov.conf, in the form that VERSION accepts."""
+    instance = {"provider": provider, "params": params}
+    return {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance
+
+
 def shared_environment() -> Path:
     """The virtual environment with OpenViking. Tests must not change it."""
     return EXISTING or pinned_environment()

@@ -11,7 +11,7 @@ import pytest
 
 from harness.fake_models import FakeModels
 from harness.hosts import Host
-from harness.openviking_environment import Environment
+from harness.openviking_environment import Environment, cache_section
 from harness.openviking_server import Server, poll, s3_storage
 from harness.replica_traffic import ROOT_KEY, Ledger, Traffic
 from harness.s3_servers import KEY, SECRET, responds
@@ -48,10 +48,7 @@ class Deployment:
         if kind.endswith("_redis"):
             storage["agfs"]["cachefs"] = {"backend": "cache"}
             # On a busy machine, upstream's default of 20 ms makes it lose its own invalidations.
-            self._settings["cache"] = {
-                "provider": "redis",
-                "params": {"endpoints": [redis.url], "command_timeout_ms": 5000},
-            }
+            self._settings["cache"] = cache_section("redis", {"endpoints": [redis.url], "command_timeout_ms": 5000})
 
     def use_remote_vectors(self) -> None:
         port = self._stack.enter_context(reserved_port())

@@ -17,6 +17,7 @@ from harness import upstream
 from harness.command import PROGRAM
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.module_process import ModuleProcess
+from harness.openviking_environment import RELEASE, cache_section
 from harness.s3_deployed import send
 from harness.s3_proxy import endpoint
 from harness.support import BUILD, run, wait_until
@@ -24,6 +25,7 @@ from harness.support import BUILD, run, wait_until
 pytestmark = pytest.mark.integration
 
 FILE = f"{TOP}/a"
+CACHES_CONTENT = RELEASE < (0, 5, 4)  # later releases cache only results such as listings
 
 
 class Tree(contextlib.ExitStack):
@@ -36,13 +38,13 @@ class Tree(contextlib.ExitStack):
         self.cli = [PROGRAM, "--config", self.conf]
         (self.files / "acme").mkdir(parents=True)
         (self.files / "acme/a").write_text("old")
-        params = {
+        self.params = {
             "redis": {"endpoints": [redis.url], "command_timeout_ms": 2000},
             "dynamic": {"library": str(BUILD / "libfake_provider.so"), "redis": redis.url},
         }[provider]
         self.settings = {
             "service_name": "test",
-            "cache": {"provider": provider, "params": params},
+            "cache": cache_section(provider, self.params),
             "storage": {"workspace": str(folder), "agfs": {"cachefs": {"backend": "cache"}}},
         }
         self.conf.write_text(json.dumps(self.settings))
@@ -64,7 +66,10 @@ class Tree(contextlib.ExitStack):
 
 @pytest.fixture
 def tree(request, tmp_path, redis):
-    with Tree(tmp_path, redis, getattr(request, "param", "redis")) as made:
+    provider = getattr(request, "param", "redis")
+    if provider == "dynamic" and not CACHES_CONTENT:
+        pytest.skip("this OpenViking's cache needs hashes, which libfake_provider.so lacks")
+    with Tree(tmp_path, redis, provider) as made:
         yield made
 
 
@@ -76,6 +81,13 @@ def seen_by(old: ModuleProcess, reference: ModuleProcess):
     before = old(observe)
     yield
     assert old(observe) == reference(observe) != before
+
+
+def cached_size(client) -> int:
+    """The size of FILE, by a call that upstream's cache answers."""
+    if CACHES_CONTENT:
+        return len(client.read(FILE))
+    return next(entry["size"] for entry in client.ls(TOP) if entry["name"] == "a")
 
 
 def write_in_child(client, data: bytes) -> None:
@@ -153,7 +165,7 @@ def test_commands(tree, tmp_path):
 
 def test_password_database_and_padded_service_name(tree, redis):
     redis.succeed("CONFIG", "SET", "requirepass", "secret")
-    tree.settings["cache"]["params"].update(password="secret", db=3)
+    tree.params.update(password="secret", db=3)
     tree.conf.write_text(json.dumps({**tree.settings, "service_name": " test\n"}))  # OpenViking strips it
     old, new = tree.upstream(), tree.ours()
     with seen_by(old, new):
@@ -177,11 +189,11 @@ def test_server_and_fuse_mount(tree, tmp_path):
 
 def test_reads_keep_upstreams_entries(tree):
     old, new = tree.upstream(), tree.ours()
-    old("read", FILE)
+    old(cached_size)
     (tree.files / "acme/a").write_text("unannounced")
     new(observe)
     run([*tree.cli, "cat", FILE])
-    assert old("read", FILE) == b"old"
+    assert old(cached_size) == len("old")
 
 
 def call_lock(client, method: str, argument):
@@ -228,51 +240,53 @@ def test_full_redis(tree, redis):
 def test_writes_succeed_during_an_outage_and_are_invalidated_afterwards(tree, redis, outage, capfd, monkeypatch):
     monkeypatch.setenv("RAGFS_CACHE", "off")  # our own entries would wait for command_timeout_ms
     new = tree.ours()
-    tree.upstream()("read", FILE)
+    tree.upstream()(cached_size)
     redis.succeed("SAVE")
     getattr(redis, outage)()
     for _ in range(10):
-        new("write", FILE, b"new")
+        new("write", FILE, b"newer")
     assert capfd.readouterr().err.count("action=upstream_invalidation_failed") == 1
     redis.kill()  # drops the requests that are waiting
     redis.start()
     old = tree.upstream()
-    assert wait_until(lambda: old("read", FILE) == b"new")
+    assert wait_until(lambda: old(cached_size) == len("newer"))
 
 
 def test_writes_to_s3_succeed_while_redis_hangs(tree, redis, minio):
     tree.mount = "s3fs", s3_mount(minio)
     old = tree.upstream()
-    del tree.settings["cache"]["params"]["command_timeout_ms"]
+    del tree.params["command_timeout_ms"]
     tree.conf.write_text(json.dumps(tree.settings))
     new = tree.ours()
     new("write", FILE, b"old")
-    assert old("read", FILE) == b"old"
+    assert old(cached_size) == len("old")
     redis.suspend()
     for _ in range(10):
-        new("write", FILE, b"new")
+        new("write", FILE, b"newer")
     redis.resume()
-    assert wait_until(lambda: old("read", FILE) == b"new")
+    assert wait_until(lambda: old(cached_size) == len("newer"))
 
 
 @pytest.mark.parametrize("program", ["command", "module"])
 def test_exit_during_an_outage_names_the_remedy(tree, redis, program):
     script = (
         f"import ragfs_python; c = ragfs_python.RAGFSBindingClient('{tree.conf}', {{'service_name': 'test'}});"
-        f"c.mount('localfs', '/local', {tree.mount[1]}); c.write('{FILE}', b'new')"
+        f"c.mount('localfs', '/local', {tree.mount[1]}); c.write('{FILE}', b'newer')"
     )
     command = [*tree.cli, "write", FILE] if program == "command" else [sys.executable, "-c", script]
-    tree.upstream()("read", FILE)
+    tree.upstream()(cached_size)
     redis.succeed("SAVE")
     redis.kill()
-    log = subprocess.run(command, input="new", cwd=BUILD / "python", capture_output=True, text=True, check=True).stderr
+    log = subprocess.run(
+        command, input="newer", cwd=BUILD / "python", capture_output=True, text=True, check=True
+    ).stderr
     assert log.count("Run `ragfs --config ov.conf cache flush`") == 1
     assert subprocess.run([*tree.cli, "cache", "flush"], check=False).returncode != 0
     redis.start()
     old = tree.upstream()
-    assert old("read", FILE) == b"old"
+    assert old(cached_size) == len("old")
     run([*tree.cli, "cache", "flush"])
-    assert old("read", FILE) == b"new"
+    assert old(cached_size) == len("newer")
 
 
 def test_command_does_not_wait_for_a_dead_redis(tree, redis):
@@ -282,11 +296,12 @@ def test_command_does_not_wait_for_a_dead_redis(tree, redis):
 
 
 def test_entry_from_an_overlapping_read_is_removed(tree, minio):
-    was_read, was_written = threading.Event(), threading.Event()
+    is_mounted, was_read, was_written = (threading.Event() for _ in range(3))
 
     def delay_read(request):
         response = send(minio, request)
-        if (request.method, request.path) == ("GET", "/tree/p/acme/a"):
+        is_read = request.path == "/tree/p/acme/a" if CACHES_CONTENT else "list-type" in request.query
+        if request.method == "GET" and is_read and is_mounted.is_set():
             was_read.set()
             was_written.wait(60)
         return response
@@ -296,10 +311,12 @@ def test_entry_from_an_overlapping_read_is_removed(tree, minio):
     new("write", FILE, b"old")
     with endpoint(delay_read) as url:
         old = tree.upstream(endpoint=url)
-        read = old.start("read", FILE)
+        is_mounted.set()
+        read = old.start(cached_size)
         assert was_read.wait(60)
-        new("write", FILE, b"new")
+        new("write", FILE, b"newer")
         with new.suspended():  # so that the read ends first, even on a busy machine
             was_written.set()
-            assert read.result(60) == old("read", FILE) == b"old"
-        assert wait_until(lambda: old("read", FILE) == b"new")
+            assert read.result(60) == len("old")
+            assert old(cached_size) == len("old" if CACHES_CONTENT else "newer")  # later releases discard that fill
+        assert wait_until(lambda: old(cached_size) == len("newer"))

@@ -10,7 +10,14 @@ import pytest
 from harness.command import ragfs_json
 from harness.fake_models import FakeModels
 from harness.openviking_deployment import Deployment
-from harness.openviking_environment import RELEASE, VERSION, Environment, pinned_environment, site_packages
+from harness.openviking_environment import (
+    RELEASE,
+    VERSION,
+    Environment,
+    cache_section,
+    pinned_environment,
+    site_packages,
+)
 from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
 from harness.openviking_server import TIMEOUT_S, Server, s3_storage
 from harness.previous_release import build_release
@@ -120,8 +127,7 @@ def with_backup(tmp_path) -> dict:
 
 
 def redis_section(redis) -> dict:
-    instance = {"provider": "redis", "params": {"endpoints": [redis.url], "command_timeout_ms": 20000}}
-    return {"cache": {"instances": {"default": instance}} if RELEASE >= (0, 5, 6) else instance}
+    return {"cache": cache_section("redis", {"endpoints": [redis.url], "command_timeout_ms": 20000})}
 
 
 def assert_backup_is_complete(server: Server) -> None:
