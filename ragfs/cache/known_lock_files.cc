@@ -101,13 +101,17 @@ bool KnownLockFiles::is_missing_directory(PathView dir) const {
   return false;
 }
 
+bool KnownLockFiles::may_have_been_removed(PathView file, Stamp since) const {
+  const Validity validity = mount_.cache_path(file).check_entry(ObjectKind::file, since);
+  return validity == Validity::changed || validity == Validity::open_intent;
+}
+
 LockFileCache::Replacement KnownLockFiles::begin_replacement(PathView file) {
   forget_token(file);
   const Stamp before = mount_.identity()->coordinator->view().now();
   const auto shows_removal = [this, file, before] {
     if (!mount_.identity()->coordinator->poll(Deadline::in_ms(kLockSearchPollTimeoutMs))) return false;
-    const Validity validity = mount_.cache_path(file).check_entry(ObjectKind::file, before);
-    return validity == Validity::changed || validity == Validity::open_intent;
+    return may_have_been_removed(file, before);
   };
   const auto remember = [this, file, before](std::string_view previous, std::string_view token) {
     on_renewed(file, previous, token, before);
@@ -211,7 +215,11 @@ KnownLockFiles::Entry KnownLockFiles::find(PathView file) const {
 }
 
 void KnownLockFiles::on_read(PathView file, const Result<Bytes>& content, Stamp before) {
-  if (content) {
+  // On MinIO, a renewal creates a removed file again. OpenViking's own module may have taken the lock in between, and
+  // may delete the file without the log, so such a token is no longer known.
+  const Entry known = find(file);
+  const bool may_be_recreated = known.state == State::own_token && may_have_been_removed(file, known.stamp);
+  if (content && !may_be_recreated) {
     // If the file still holds our token, give the entry a newer stamp. The mark with which a lock set revalidates its
     // directory invalidates the older stamp.
     const MutexLock lock(mutex_);

@@ -95,6 +95,8 @@ class KnownLockFiles final : public LockFileCache {
   bool is_missing_directory(PathView dir) const;
   // True if `file` belongs to a directory that this process has recently created, and has not been mutated since.
   bool is_of_new_directory(PathView file) const;
+  // True if the log shows a mutation of `file`, or of a tree around it, after `since`. Does not poll the log.
+  bool may_have_been_removed(PathView file, Stamp since) const;
   void on_renewed(PathView file, std::string_view previous, std::string_view token, Stamp before);
   // Returns what is remembered about `file`, or a default Entry if nothing is remembered or the entry is too old.
   Entry find(PathView file) const;

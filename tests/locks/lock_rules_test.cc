@@ -364,6 +364,27 @@ TEST(LockSimulationOfRenewals, ChecksOfARenewedTokenSendNoRequest) {
   }
 }
 
+// The renewal creates the removed lock file again, although upstream has locked the tree by then.
+TEST(LockSimulationOfRenewals, ARecreatedTokenIsCheckedInTheStore) {
+  using enum ProcessKind;
+  LockWorld world(kFixedSeed, {.kinds = {fast, fast, fast}, .has_holders = true});
+  const LockRequest tree = of_lock_set("/m/a/d", true);
+  const LockWorld::Held held = world.acquire(2, {tree});
+  LockWorld::Held theirs;
+  world.bucket.on_request = [&](const RequestEvent& event) {
+    if (event.verb != RequestEvent::Verb::arrival || theirs) return;
+    EXPECT_TRUE(world.remove_unlocked(1, tree.path));
+    theirs = world.acquire_as_upstream(tree);
+  };
+  pass_ms(1'000);
+  world.renew(held);
+  ASSERT_TRUE(theirs);
+  ASSERT_EQ(world.bucket.recreated, 1U);
+  world.check(held);
+  world.remove_as_upstream(theirs);
+  EXPECT_FALSE(world.check(held));
+}
+
 // Process 0 has released a nested lock, whose DELETE takes a second.
 class LockSimulationOfAnEarlyRelease : public testing::Test {
  protected:
