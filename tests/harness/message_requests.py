@@ -3,6 +3,7 @@
 import statistics
 from typing import NamedTuple
 
+from harness.openviking_environment import RELEASE
 from harness.openviking_server import Api
 from harness.s3_proxy import S3Proxy
 
@@ -11,6 +12,8 @@ MAX_MESSAGE_REQUESTS = 24
 # A PUT, a search and a DELETE for the session's directory and for each of its two files, and one GET of a token. The
 # directory's search reads 10 files, and that of a file reads one.
 MESSAGE_LOCK_REQUESTS = 19
+if RELEASE >= (0, 5, 3):  # as counted under 0.6.0, whose locks follow other rules
+    MAX_MESSAGE_REQUESTS, MESSAGE_LOCK_REQUESTS = 27, 21
 
 
 class MessageRequests(NamedTuple):

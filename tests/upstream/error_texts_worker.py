@@ -18,6 +18,7 @@ encryption = {"root_key": bytes(32), "provider_type": 1}
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "encryption": encryption, "git": git})
 (root / "data").mkdir()
 client.mount("localfs", "/local", {"local_dir": str(root / "data"), "durability": "none"})
+classify = getattr(model_retry, "classify_api_error", None) or model_retry.model_error_kind  # its name in 0.6.0
 
 
 def phrases() -> set[str]:
@@ -39,7 +40,7 @@ def verdicts(call, *arguments, **named) -> tuple:
             error_mapping.is_not_found_error(error),
             error_mapping.is_invalid_uri_error(error),
             mapped and mapped.code,
-            model_retry.classify_api_error(error),
+            classify(error),
             call == client.mkdir and ("exist" in text or "already" in text),  # as in VikingFS.mkdir()
         )
     sys.exit(f"{call.__name__}{arguments} has succeeded")

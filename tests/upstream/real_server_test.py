@@ -123,7 +123,7 @@ def kill_during_import(server: Server, models: FakeModels) -> dict[str, str]:
 
 def check_log(server: Server, announcements: list[str], after_kill: bool = False) -> None:
     """The log has exactly these start-up lines of our module, and no errors."""
-    assert re.findall(r"module=ragfs-python/[\d.]+ (.*)", server.log()) == announcements
+    assert re.findall(r'module=ragfs-python/[\d.]+ ([^"\n]*)', server.log()) == announcements
     assert re.findall(r".*\bERROR\b.*", server.log()) == []
     # Until the lock of a killed server expires, OpenViking logs each attempt to take it as a warning with a traceback.
     exceptions = set(re.findall(r"^(?:\w+\.)*(\w+(?:Error|Exception))\b", server.log(), re.MULTILINE))

@@ -154,7 +154,8 @@ def check_counts(name: str, module: str, results: dict[str, dict]) -> None:
     )
     print(summary)
     errors = [f"{test}\n{result['error']}" for test, result in results.items() if "error" in result]
-    enough = counts["passed"] >= SUITES[name].min_passed and mounting >= SUITES[name].min_mounting
+    share = 0.5 if EXISTING else 1  # another version has other tests
+    enough = counts["passed"] >= share * SUITES[name].min_passed and mounting >= share * SUITES[name].min_mounting
     assert enough, "\n\n".join([f"too few tests passed; {summary}", *errors[:10]])
 
 
