@@ -33,7 +33,9 @@ def install() -> bool:
             return True
         run_on_thread = client_class.run
     except (ImportError, AttributeError) as error:
-        _host.log.warning("inline hits are off: OpenViking cannot be adapted (%s). Set RAGFS_INLINE_HITS=0.", error)
+        _host.log.warning(
+            "inline hits are off: OpenViking cannot be adapted (%s). Set RAGFS_INLINE_HITS=0.", str(error)
+        )
         return False
     if hasattr(run_on_thread, "answers_hits_inline"):
         return True

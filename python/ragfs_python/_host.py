@@ -81,7 +81,7 @@ def logging_errors() -> Iterator[None]:
         yield
     except Exception as failure:
         if is_caller():
-            log.error("%s", failure)
+            log.error("%s", str(failure))  # its formatter would replace the exception itself by the name of its class
         raise
 
 

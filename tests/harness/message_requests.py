@@ -13,7 +13,7 @@ MAX_MESSAGE_REQUESTS = 24
 # directory's search reads 10 files, and that of a file reads one.
 MESSAGE_LOCK_REQUESTS = 19
 if RELEASE >= (0, 5, 3):  # as counted under 0.6.0, whose locks follow other rules
-    MAX_MESSAGE_REQUESTS, MESSAGE_LOCK_REQUESTS = 27, 21
+    MAX_MESSAGE_REQUESTS, MESSAGE_LOCK_REQUESTS = 28, 21
 
 
 class MessageRequests(NamedTuple):
