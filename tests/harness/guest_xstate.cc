@@ -28,6 +28,8 @@ long set_xstate_prefix(pid_t pid, const iovec& prefix) {
 
 }  // namespace
 
+// glibc declares the last named parameter as an enum, about which clang warns in va_start().
+#pragma GCC diagnostic ignored "-Wvarargs"
 extern "C" long ptrace(__ptrace_request request, ...) noexcept {
   va_list arguments;
   va_start(arguments, request);
