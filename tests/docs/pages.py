@@ -23,6 +23,8 @@ from harness.support import ROOT, reserved_port, run
 ENTRY_POINTS = re.compile(r"\./(run( --demo \w+)?|test) *(#.*)?$|docker compose ")
 # Commands that install or compile. The tests replace them with the existing build; check_fresh_install.sh runs them.
 SETUP = re.compile(r"(sudo apt-get|scripts/install_packages\.sh|\./run --exit|cmake|python3 -m venv|pip install)\b")
+# Without these, OpenViking's libraries ask the internet for a price list, and AWS's metadata service for credentials.
+OFFLINE = {"LITELLM_LOCAL_MODEL_COST_MAP": "True", "AWS_EC2_METADATA_DISABLED": "true"}
 END_OF_BLOCK = "--- end of the example ---"
 
 
@@ -77,7 +79,7 @@ def check_output(place: str, expected: str, output: str) -> None:
 def follow(
     page: Path, folder: Path, is_skipped, variables: dict[str, str], heading: str = "", timeout_s: float = 500
 ) -> None:
-    """Runs the page or section in `folder` with exactly these variables. Fails on an error or another output.
+    """Runs the page or section in `folder` with only these variables and OFFLINE. Fails on an error or another output.
 
     The default ports are replaced with free ones, and OpenAI with a stand-in on loopback.
     """
@@ -94,7 +96,7 @@ def follow(
         text = re.sub(r"\b(8080|1933)\b", lambda match: ports[match[0]], script_of(examples, is_skipped))
         script.write(text.replace("https://api.openai.com/v1", models.url))
         script.flush()
-        settings = [f"{name}={value}" for name, value in variables.items()]
+        settings = [f"{name}={value}" for name, value in (variables | OFFLINE).items()]
         output = run(["env", "-i", *settings, "bash", script.name], cwd=folder, timeout=timeout_s)
     print(output)
     outputs = dict(zip(examples, output.split(END_OF_BLOCK)))
