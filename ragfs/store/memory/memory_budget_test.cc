@@ -13,7 +13,7 @@
 namespace ragfs {
 namespace {
 
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(RAGFS_SANITIZED)
 constexpr bool kRssIsAccurate = false;
 #else
 constexpr bool kRssIsAccurate = true;
