@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 3.25)
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 0 CACHE STRING "Sources that a unity build compiles together; 0 for a whole library")
-project(ragfs VERSION 0.8.0 LANGUAGES CXX)
+project(ragfs VERSION 0.9.0 LANGUAGES CXX)
 
 option(RAGFS_TEST_HOOKS "Named pause points and rule switches (never in a release build)" OFF)
 option(RAGFS_BUILD_TESTS "Build the tests" OFF)

@@ -4,7 +4,7 @@ cmake_minimum_required(VERSION 3.25)
 project(ragfs_examples LANGUAGES CXX)
 
 if(NOT TARGET ragfs::ragfs)  # a parent project may have added RAGFS with add_subdirectory()
-  find_package(ragfs 0.8 REQUIRED)
+  find_package(ragfs 0.9 REQUIRED)
 endif()
 
 add_executable(embed embed.cc)
