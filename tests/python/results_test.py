@@ -243,7 +243,7 @@ def test_classes_of_s3_errors(minio, status, code, error):
 
     with (
         S3Proxy(minio, refuse) as proxy,
-        ModuleProcess("s3fs", s3_mount(proxy.url) | {"attempts": 1, "stall_timeout_ms": 1000}) as client,
+        ModuleProcess("s3fs", s3_mount(proxy.url) | {"attempts": 1}) as client,
         pytest.raises(RuntimeError, match=f"AGFS{error}Error"),
     ):
         client("write", "/local/f", b"refused")
