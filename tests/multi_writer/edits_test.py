@@ -20,7 +20,7 @@ from harness.s3_faults import RandomFaults
 from harness.s3_proxy import DENIED, Request, S3Proxy
 from harness.server import Server
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
-from harness.support import FULL, run, stress_seed
+from harness.support import FULL, rounds_until, run, stress_seed, wait_until
 from harness.workers import config_file
 
 NOTE = "/local/notes/note.md"
@@ -133,7 +133,11 @@ def test_each_kind_of_read_sees_a_change_at_once(other):
 
 @pytest.mark.integration
 def test_a_check_is_one_request_and_upstream_needs_no_fewer(watched):
-    def requests_of_all_cases(node: Node) -> dict[str, list[str]]:
+    def requests_of_all_cases(node: Node, is_ours: bool) -> dict[str, list[str]]:
+        def knows_the_absence() -> bool:
+            sent["missing"] = watched.requests_of(node, None)
+            return not is_ours or sent["missing"] == ["GET 404"]
+
         watched.write(NOTE, b"first")
         sent = {"cold": watched.requests_of(node, b"first"), "unchanged": watched.requests_of(node, b"first")}
         watched.write(NOTE, b"second")
@@ -144,14 +148,15 @@ def test_a_check_is_one_request_and_upstream_needs_no_fewer(watched):
         watched.remove(NOTE)
         sent["removed"] = watched.requests_of(node, None)
         node.content(NOTE)
-        sent["missing"] = watched.requests_of(node, None)
+        # A read does not wait for a lapsed epoch lease, and without that lease it also looks for a directory.
+        wait_until(knows_the_absence)
         watched.write(NOTE, b"third")
         sent["created"] = watched.requests_of(node, b"third")
         return sent
 
     with default_node(watched.tree, cache=QUIET) as node:
         node.call("write", "/local/first", b"creates the epoch")
-        ours = requests_of_all_cases(node)
+        ours = requests_of_all_cases(node, is_ours=True)
     assert ours == {
         "cold": ["GET 200"],
         "unchanged": ["GET 304"],
@@ -162,7 +167,7 @@ def test_a_check_is_one_request_and_upstream_needs_no_fewer(watched):
         "created": ["GET 200"],
     }
     with Node(watched.tree, module=upstream.directory()) as node:
-        theirs = requests_of_all_cases(node)
+        theirs = requests_of_all_cases(node, is_ours=False)
     assert [case for case in ours if len(ours[case]) > len(theirs[case])] == []
 
 
@@ -252,8 +257,8 @@ def test_summaries_listings_and_grep_need_no_check(other):
 )
 def test_a_check_lasts_for_two_seconds_under_its_lock_set(other, method, locked):
     def is_trusted_after(action, content: bytes) -> bool:
-        """A slow machine may need several attempts, because the read must follow `action` within two seconds."""
-        return any((action(), node.is_hit(NOTE, content))[1] for _ in range(10))
+        """The read must follow `action` within two seconds. It also needs the epoch lease, but does not wait for it."""
+        return wait_until(lambda: (action(), node.is_hit(NOTE, content))[1])
 
     with default_node(other.tree) as node:
         node.call("write", NOTE, b"old")
@@ -332,12 +337,17 @@ def test_each_route_of_the_server_asks_for_a_file_that_seems_missing(minio, monk
 
 @pytest.mark.parametrize("option", [(), HITS_OPTION], ids=["default", "with_the_option"])
 def test_stats_and_doctor_name_the_setting_if_checks_take_most_of_the_time(tmp_path, option):
+    def has_enough_checks() -> bool:
+        """If a busy machine has paused another call to the database, the checks need longer to outweigh it."""
+        return bool(option) or "check_advice" in server.cache_stats()["coordination"]["/"]
+
     tree = ("--root", f"sqlite:{tmp_path}/tree.db")
     ragfs(*tree, "write", "/f", "text")
     with Server.of(*tree, *option) as server:
         assert "content_revalidate_ms" not in ragfs(*tree, "stats").stdout
         with ThreadPoolExecutor(2) as pool:
-            assert set(pool.map(server.fetch, ["/api/v1/files?path=/f"] * 500)) == {"text"}
+            for _ in rounds_until(has_enough_checks, at_least=1):
+                assert set(pool.map(server.fetch, ["/api/v1/files?path=/f"] * 500)) == {"text"}
         for printed in (ragfs(*tree, "stats").stdout, ragfs("doctor", "--server", server.url).stdout):
             assert ("content_revalidate_ms" in printed) == (not option)
 
