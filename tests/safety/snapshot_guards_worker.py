@@ -216,7 +216,11 @@ def a_commit_waits_for_the_lock_of_the_repository():
     fcntl.flock(lock, fcntl.LOCK_EX)
 
     def is_waiting() -> bool:
-        return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(str(REPOSITORY / LOCK)) > 1
+        files = []
+        for fd in Path("/proc/self/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # The other thread closes files meanwhile.
+                files.append(fd.readlink())
+        return files.count(REPOSITORY / LOCK) > 1
 
     with ThreadPoolExecutor() as pool:
         second = pool.submit(snapshot, client, {"d/f": b"22"})
@@ -261,7 +265,8 @@ def an_interrupted_restore_tries_every_file():
     snapshot(client, {"d/a": b"22", "d/b": b"22"})
     client.rm("/local/acme/d/a")
     put(client, "d/a/obstacle")
-    write, interrupted = _snapshot_restore.Restore._write, threading.Event()
+    write, wait = _snapshot_restore.Restore._write, _snapshot_restore.wait
+    interrupted, waits = threading.Event(), []
 
     def interrupt(*_):
         if not interrupted.is_set():
@@ -269,11 +274,13 @@ def an_interrupted_restore_tries_every_file():
             raise KeyboardInterrupt
 
     def write_after_ctrl_c(*arguments):
+        wait_until(lambda: waits)  # On a busy machine, the main thread may still be starting the restore's thread.
         wait_until(lambda: signal.pthread_kill(threading.main_thread().ident, signal.SIGINT) or interrupted.is_set())
         write(*arguments)
 
     signal.signal(signal.SIGINT, interrupt)
     _snapshot_restore.Restore._write = write_after_ctrl_c
+    _snapshot_restore.wait = lambda futures: waits.append(futures) or wait(futures)
     try:
         report = client.git_restore(**AUTHOR, source_commit=first)
     except KeyboardInterrupt as error:
