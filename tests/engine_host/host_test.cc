@@ -76,6 +76,20 @@ TEST(EngineHost, SuspendedHostTimesOutAndLateRepliesReleaseMemory) {
   EXPECT_EQ(metric(*provider, "host_starts_total"), 1) << "a slow host must not be restarted";
 }
 
+TEST(EngineHost, LargeBatchHasFewRequestsInFlight) {
+  const ExampleEngine example;
+  const EngineConfig config = example.config(false);
+  const auto provider = EngineProvider::create(config).value();
+  std::vector<CacheKey> keys;
+  for (int i = 0; i < 5'000; ++i) keys.emplace_back(fmt::format("file:{}", i));
+  signal_host(*provider, SIGSTOP);
+  EXPECT_FALSE(provider->get_many(keys, Deadline::in_ms(300)).back());
+  // Each of these requests holds an eighth of the arena until the host replies, so all of them would fill it.
+  EXPECT_LE(metric(*provider, "arena_used_bytes"), config.arena_bytes / 2);
+  signal_host(*provider, SIGCONT);
+  for (const GetResult& got : provider->get_many(keys, soon())) ASSERT_TRUE(got && !got->has_value());
+}
+
 TEST(EngineHost, WaitForArenaSpaceEndsAtDeadline) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);

@@ -16,6 +16,9 @@ namespace {
 
 constexpr int64_t kPingMs = 1'000;
 constexpr int64_t kExitMs = 5'000;  // for a host to disconnect from its engine before a restart
+// One call must not occupy all threads of the host, because the other calls would wait behind it. A busy worker of
+// openYuanrong 0.10.1 also leaves requests unanswered if dozens of batches arrive at once.
+constexpr size_t kMaxChunksInFlight = 4;
 
 // Returns how many of `items` fit into one request, limited by key count and by arena space. The arena is the
 // shared memory that carries values to and from the host. A request may use a quarter of it, which leaves room for
@@ -32,13 +35,14 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
   return std::max<size_t>(count, 1);
 }
 
-// One call whose items are sent in several requests, without waiting for each reply.
+// One call whose items are sent in several requests, a few of them at a time.
 class ChunkedCall {
  public:
   ChunkedCall(HostSession& session, EngineStats& stats, Op op, Deadline deadline)
       : session_(session), stats_(stats), op_(op), deadline_(deadline) {}
 
   Result<void> send(std::span<ChannelItem> items) {
+    if (in_flight_.size() == kMaxChunksInFlight) RAGFS_RETURN_IF_ERROR(receive_oldest());
     while (true) {
       // Waiting for arena space while holding some could deadlock. Receive this call's own replies first instead.
       const Deadline space_deadline = in_flight_.empty() ? deadline_ : Deadline::in_ms(0);
