@@ -23,20 +23,22 @@ std::string receive(int connection) {
   return {buffer.data(), static_cast<size_t>(std::max<ssize_t>(size, 0))};
 }
 
+// A ZeroMQ server speaks first, with a signature of ten bytes. A bRPC server waits for a request. It also understands
+// HTTP, and rejects an unknown path with a header of its own.
+Protocol protocol_of_message(std::string_view first) {
+  if (first.size() >= 10 && first[0] == '\xff' && first[9] == '\x7f') return Protocol::zeromq;
+  return first.contains("x-bd-error-code") ? Protocol::brpc : Protocol::unknown;
+}
+
 Protocol protocol_on(int connection, const addrinfo& address) {
   constexpr timeval kTimeout{.tv_sec = 0, .tv_usec = 250'000};
   ::setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &kTimeout, sizeof kTimeout);  // also limits connect()
   ::setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &kTimeout, sizeof kTimeout);
   if (::connect(connection, address.ai_addr, address.ai_addrlen) != 0) return Protocol::unknown;
-  // A ZeroMQ server speaks first, with a signature of ten bytes.
-  if (const std::string greeting = receive(connection); !greeting.empty()) {
-    return greeting.size() >= 10 && greeting[0] == '\xff' && greeting[9] == '\x7f' ? Protocol::zeromq
-                                                                                   : Protocol::unknown;
-  }
-  // A bRPC server also understands HTTP, and rejects an unknown path with a header of its own.
+  if (const std::string greeting = receive(connection); !greeting.empty()) return protocol_of_message(greeting);
   constexpr std::string_view kRequest = "GET /ragfs HTTP/1.0\r\n\r\n";
   if (::send(connection, kRequest.data(), kRequest.size(), MSG_NOSIGNAL) < 0) return Protocol::unknown;
-  return receive(connection).contains("x-bd-error-code") ? Protocol::brpc : Protocol::unknown;
+  return protocol_of_message(receive(connection));  // This may also be the late greeting of a busy ZeroMQ server.
 }
 
 Protocol protocol_of(const WorkerAddress& worker) {
