@@ -185,6 +185,8 @@ def _without_interrupts(work: Callable[[], dict[str, Any]]) -> dict[str, Any]:
     """Runs `work` on another thread, where no signal handler runs. An interrupt is raised when the work has ended."""
     interrupt = None
     with ThreadPoolExecutor(1, "ragfs-restore") as pool:
+        # The pool does not wait for a thread whose start was interrupted, so the thread starts without the work.
+        pool.submit(lambda: None).result()
         future = pool.submit(work)
         while not future.done():
             try:
