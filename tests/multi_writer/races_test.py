@@ -50,7 +50,12 @@ def check_races(stack, mount: dict, faults: Faults | None = None, redis=None) ->
     totals = race(servers, "/tree", ROUNDS, seed, (faults or Faults()).enable)
     results = Counter(result for _, result in totals.elements())
     print(dict(results), faults and f"{faults.count} faults")
-    assert results["applied"] > 3 * (results["failed"] + results["unknown"]) and (faults is None or faults.count > 0)
+    errors = results["failed"] + results["unknown"]
+    if faults:
+        # The seed decides how many faults there are. Each explains one error, so only the other errors must be rare.
+        assert faults.count > 0
+        errors -= faults.count
+    assert results["applied"] > 3 * errors
 
 
 def test_the_oracle_rejects_lost_and_repeated_writes():
