@@ -186,10 +186,22 @@ def test_a_lock_set_sees_a_correction_by_another_program(minio, options):
 @pytest.mark.integration
 def test_a_lock_set_keeps_the_listings_above_its_directory(minio):
     """OpenViking keeps looking for files of its old layout, which the listing of the account answers."""
-    with S3Proxy(minio) as proxy, writer(new_s3_tree(proxy.url)) as node:
+    listings = []
+
+    def record(request, forward):
+        # Only listings of the top directory count, because prefetches and scans send other requests at any time.
+        if "delimiter" in request.query and request.query["prefix"].count("/") == 1:
+            listings.append(request.target)
+        return forward(request)
+
+    with S3Proxy(minio, record) as proxy, writer(new_s3_tree(proxy.url)) as node:
+
+        def needs_no_listing() -> bool:
+            listings.clear()
+            assert "d" in [entry["name"] for entry in node.call("ls", "/local")]
+            return not listings
+
         node.wait_for_hit(FILE, b"first")
-        names = [entry["name"] for entry in node.call("ls", "/local")]
+        wait_for(needs_no_listing, lambda: str(listings))
         node.call("pathlock_release", {}, node.call("pathlock_acquire_exact", {}, FILE))
-        first = len(proxy.requests)
-        assert [entry["name"] for entry in node.call("ls", "/local")] == names
-        assert [request.path for request in proxy.requests[first:] if "epoch" not in request.path] == []
+        assert needs_no_listing()
