@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -30,6 +31,7 @@ def ragfs(
 ) -> subprocess.CompletedProcess:
     """Checks that the exit code is `code`, unless that is None. Both outputs are text.
 
+    The standard error omits the warnings of slow backend calls, because a busy machine can cause them in any test.
     `stdin` is a text or a file. `env` changes the environment. `prefix` is a command that runs the program.
     `restrictions` are those of sandbox.py, and `options` those of subprocess.run().
     """
@@ -45,6 +47,7 @@ def ragfs(
         **options,
     )
     assert code in (None, result.returncode), (arguments, result.returncode, result.stdout, result.stderr)
+    result.stderr = re.sub(r".* action=slow_operation .*\n", "", result.stderr)
     return result
 
 

@@ -100,6 +100,7 @@ YuanrongSection YuanrongWorker::section() const {
   section.sdk_dir = yuanrong_home();
   section.port = port_;
   section.log_dir = dir_ / "client-log";
+  section.request_timeout_ms = 5'000;  // On a busy machine, a healthy worker can miss the default of one second.
   return section;
 }
 

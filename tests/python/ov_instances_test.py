@@ -201,7 +201,7 @@ def test_an_acl_for_the_old_keys_of_upstream_is_enough(deployment, redis):
     cache = instance(redis.url, username="old", password="secret", command_timeout_ms=5000)
     deployment.configure({"cachefs": {"backend": "cache"}}, cache=cache)
     log = deployment.ragfs("write", "/local/acme/f", stdin="text").stderr
-    delays = ("action=slow_operation", LATE_INVALIDATION, "action=upstream_invalidation_resumed")  # on a busy machine
+    delays = (LATE_INVALIDATION, "action=upstream_invalidation_resumed")  # on a busy machine
     assert [line for line in log.splitlines() if not any(delay in line for delay in delays)] == []
     assert redis.cli("KEYS", "test:ov:cache:*")
 

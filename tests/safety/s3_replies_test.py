@@ -263,16 +263,11 @@ LACKS_RIGHT = LOCK_STAYS + "allow s3:DeleteObject"
     "status, code, exit_code", [(403, "AccessDenied", PERMISSION), (503, "SlowDown", 5), (500, "InternalError", 5)]
 )
 def test_a_lock_file_that_stays_is_named_with_its_expiry(store, tmp_path, status, code, exit_code):
-    def messages_of_write(text: str, code: int) -> list[str]:
-        """Omits the warnings of slow calls, which a busy machine causes."""
-        errors = ragfs(*options, "write", "/local/d/a", text, code=code).stderr
-        return [line for line in errors.splitlines() if "action=slow_operation" not in line]
-
     # With more attempts, SlowDown is retried until the lock expires, and the last attempt may end as a timeout.
     options = cli(tmp_path, store.url, "p", "filesystem", attempts=1 if code == "SlowDown" else 2)
-    assert messages_of_write("first", code=0) == []
+    assert ragfs(*options, "write", "/local/d/a", "first").stderr == ""
     store.answer(removes_lock, error_reply(status, code))
-    warning, error = messages_of_write("new", exit_code)
+    warning, error = ragfs(*options, "write", "/local/d/a", "new", code=exit_code).stderr.splitlines()
     assert re.search(LACKS_RIGHT if status == 403 else LOCK_STAYS, error) and "the change was made" in error
     stored = objects_below(store.minio, "p/d/")
     [lock] = [name for name in stored if ".ovlock" in name]

@@ -48,8 +48,7 @@ def storage(tmp_path):
 
 
 def check_refusals(tree: list, top: str) -> None:
-    lines = ragfs(*tree, "shell", stdin="\n".join(REFUSED).replace("~", top), code=1).stderr.splitlines()
-    errors = [line for line in lines if "action=slow_operation" not in line]  # a busy machine causes these warnings
+    errors = ragfs(*tree, "shell", stdin="\n".join(REFUSED).replace("~", top), code=1).stderr.splitlines()
     assert len(errors) == len(REFUSED), errors
     for error, (command, flag) in zip(errors, REFUSED.items()):
         assert f"`ov {command[:2]}`" in error and error.endswith(flag), error
