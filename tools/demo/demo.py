@@ -129,20 +129,20 @@ def load(node: Node, files: Files):
             node.check(path, files[path])
             reads += 1
 
+    def disk_hits() -> int:
+        return int(node.get("cache/stats")["provider_metrics"]["disk_hits_total"])
+
     def report() -> None:
-        first, before = reads, node.get("cache/stats")
-        requests = node.backend_requests()
+        first, hits, requests = reads, disk_hits(), node.backend_requests()
         wait_for("reads", lambda: client.done() or reads >= first + len(files))
+        # The disks are filled in the background, so their first hit can come later on a busy machine.
+        wait_for("a hit on the cache disks", lambda: client.done() or disk_hits() > hits)
         if client.done():
             client.result()
-        after = node.get("cache/stats")
-        disk_hits = after["provider_metrics"]["disk_hits_total"] - before["provider_metrics"]["disk_hits_total"]
         print(
-            f"   {reads - first} correct reads, with {disk_hits} hits on the cache disks and "
+            f"   {reads - first} correct reads, with {disk_hits() - hits} hits on the cache disks and "
             f"{node.backend_requests() - requests} backend requests; without a cache, each read needs one"
         )
-        if disk_hits == 0:
-            raise Failure("the cache disks serve no reads")
 
     with ThreadPoolExecutor(1) as pool:
         client = pool.submit(run)
@@ -172,6 +172,7 @@ def show_fence(site: Site) -> None:
 
     with load(node, files) as report:
         print("\n1. A client reads and overwrites 19 MiB of files from now on, and checks every read.")
+        wait_for("objects on both disks", lambda: all(disk["objects"] for disk in node.get("disks")["disks"]))
         report()
         show_command(node, "disk", "list")
 
