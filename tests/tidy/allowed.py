@@ -2,7 +2,6 @@
 
 # Raw `new`.
 RAW_NEW = {
-    "ragfs/clients/s3/session_pool.cc": "never destroyed, because threads may use it while the process exits",
     "ragfs/base/bytes.cc": "one allocation holds the reference count and the bytes; drop_ref() frees it",
     "ragfs/backends/mem/mem_content.cc": "placement new, so that the header and the content share one allocation",
 }

@@ -11,9 +11,11 @@
 #include <pugixml.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/priority_scope.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/clients/s3/credential_process.h"
+#include "ragfs/clients/s3/http_session.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs::s3 {
@@ -108,7 +110,8 @@ FetchFailure failure_of(const HttpResponse& response) {
 // Sends the requests of one fetch.
 class CredentialClient {
  public:
-  CredentialClient(const HttpLimits& limits, Deadline deadline) : session_(limits), deadline_(deadline) {}
+  CredentialClient(ConnectionPool::Reservation slots, Deadline deadline)
+      : session_(std::move(slots)), deadline_(deadline) {}
 
   // Returns the body of a response with status 200. Retries transient failures. If `retry_faults` is false, a request
   // that got no complete response (HttpFault) is not retried, so that an absent server is detected quickly.
@@ -116,7 +119,7 @@ class CredentialClient {
     request.stall_timeout_ms = kFetchStallTimeoutMs;
     request.max_response_bytes = kMaxCredentialResponseBytes;
     for (int attempt = 1;; ++attempt) {
-      RAGFS_RETURN_IF_ERROR(session_.start(1, request));
+      session_.start(1, request);
       std::vector<HttpSession::Completion> done;
       while (done.empty()) {
         if (deadline_.expired() || should_abandon_wait()) return fail(ErrorCode::timeout, "no response in time");
@@ -215,7 +218,10 @@ Result<ExpiringCredentials> fetch_credentials(const CredentialOrigin& origin, Ht
     return parse_json_credentials(run_credential_process(origin.command, deadline), /*from_process=*/true);
   }
   if (origin.kind == Kind::instance_metadata) limits.connect_timeout_ms = kMetadataConnectTimeoutMs;
-  CredentialClient client(limits, deadline);
+  ConnectionPool connections(std::move(limits), /*max_calls=*/1);
+  const PriorityScope priority;  // the calls that occupy the other connections may be waiting for these credentials
+  RAGFS_ASSIGN_OR_RETURN(ConnectionPool::Reservation slots, connections.reserve(deadline));
+  CredentialClient client(std::move(slots), deadline);
   if (origin.kind == Kind::web_identity) return fetch_web_identity(origin, client);
   return origin.kind == Kind::container ? fetch_container(origin, client) : fetch_instance_role(origin, client);
 }

@@ -7,7 +7,9 @@
 #include <cstdint>
 
 #include "ragfs/clients/s3/aws_profile.h"
-#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/clients/s3/http_message.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 
 namespace ragfs::s3 {
 

@@ -8,6 +8,7 @@
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/priority_scope.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
@@ -423,6 +424,7 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
 // out only if both requests were quick and the log shows no removal.
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
                                                TokenUse use, const Cancellation* stop) {
+  const PriorityScope priority;
   const auto location = locate(file);
   if (!location) return Update::missing;
   const ObjectLockSupport* const objects = location->object_locks();
@@ -502,6 +504,7 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
 }
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
+  const PriorityScope priority;
   Result<Update> removed = remove_token(file, stored);
   // The root directory of a local mount is gone, as after the removal of a whole storage, so no file stays at this
   // path.

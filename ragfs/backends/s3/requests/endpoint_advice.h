@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/clients/s3/http_message.h"
 #include "ragfs/config.h"
 
 namespace ragfs::s3 {

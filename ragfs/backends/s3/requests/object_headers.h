@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "ragfs/backends/s3/s3_config.h"
-#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/clients/s3/http_message.h"
 
 namespace ragfs::s3 {
 

@@ -103,12 +103,12 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
       key_base(KeyCodec(settings.prefix, "").base()),
       address(bucket_address(settings)),
       credentials(std::move(source)),
-      sessions(std::move(limits), static_cast<size_t>(settings.max_calls)),
+      connections(std::move(limits), static_cast<size_t>(settings.max_calls)),
       outage(settings.stall_timeout_ms * kOutageBudgetFactor) {}
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
-  RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Loan session, endpoint.sessions.acquire(ctx.deadline));
-  return RequestGroup(endpoint, ctx, std::move(session));
+  RAGFS_ASSIGN_OR_RETURN(ConnectionPool::Reservation slots, endpoint.connections.reserve(ctx.deadline));
+  return RequestGroup(endpoint, ctx, std::move(slots));
 }
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) {
@@ -117,13 +117,13 @@ Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) 
   return group;
 }
 
-RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Loan session)
+RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, ConnectionPool::Reservation slots)
     : endpoint_(&endpoint),
       deadline_(ctx.deadline),
       cancellation_(ctx.cancellation),
       locks_(ctx.locks),
       waits_for_outages_(endpoint.config.waits_for_outages),
-      session_(std::move(session)) {}
+      session_(std::move(slots)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
 
@@ -155,7 +155,7 @@ void RequestGroup::send_due() {
   for (auto& [id, pending] : pending_) {
     if (in_flight_ >= max_parallel()) return;
     if (pending->state() != PendingRequest::State::queued || pending->due_ns() > now_ns) continue;
-    lacks_connection_ = !session_.try_reserve_connection(in_flight_);
+    lacks_connection_ = !session_.try_reserve_connection();
     if (lacks_connection_ || !take_turn(now_ns)) return;
     send(id, *pending);
   }
@@ -232,13 +232,12 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
   if (!allowed) return pending.on_given_up(std::move(allowed.error()));
   if (deadline_.expired()) return;  // wait() reports the deadline
   pending.signed_with = *std::move(credentials);
-  const HttpRequest http = signed_request(pending);
+  HttpRequest http = signed_request(pending);
   pending.begin_attempt();
   ++endpoint_->stats.requests[std::to_underlying(kind_of(pending.request))];
   endpoint_->stats.sent_bytes += pending.request.body.size();
   if (pending.attempts().count > 1) ++endpoint_->stats.retries;
-  Result<void> started = session_->start(id, http);
-  if (!started) return pending.on_given_up(std::move(started.error()));
+  session_.start(id, std::move(http));
   pending.on_sent();
   ++in_flight_;
   RAGFS_DCHECK(in_flight_ <= max_parallel());
@@ -472,7 +471,7 @@ void RequestGroup::receive(const PendingRequest& awaited) {
   Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
   if (awaited.awaits_check()) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns()));
   if (locks_.intent != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
-  for (auto& done : session_->wait(next_interrupt_check(until))) {
+  for (auto& done : session_.wait(next_interrupt_check(until))) {
     if (const auto found = pending_.find(done.id); found != pending_.end()) {
       finish(*found->second, std::move(done.response));
     } else {
@@ -565,7 +564,7 @@ void RequestGroup::run_cleanup(S3Request request) {
     (void)run(std::move(request));
     return;
   }
-  session_->cancel_all();  // abandoned transfers would occupy every connection
+  session_.cancel_all();  // abandoned transfers would occupy every connection
   in_flight_ = 0;
   const Deadline deadline = deadline_;
   std::optional<UninterruptibleScope> uninterrupted;

@@ -36,7 +36,7 @@
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/clients/s3/bucket_address.h"
 #include "ragfs/clients/s3/credentials.h"
-#include "ragfs/clients/s3/session_pool.h"
+#include "ragfs/clients/s3/http_session.h"
 #include "ragfs/fs/tracked_call.h"
 
 namespace ragfs::s3 {
@@ -53,7 +53,7 @@ struct Endpoint {
   std::atomic<bool> has_responded{false};  // an HTTP response has arrived, with any status
   StoreFeatures features;
   WriteTimes write_times;
-  HttpSessionPool sessions;
+  ConnectionPool connections;
   Pacer pacer;
   OutageTracker outage;
   S3Stats stats;
@@ -187,7 +187,7 @@ class RequestGroup {
   bool excludes_writers() const;
 
  private:
-  RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Loan session);
+  RequestGroup(Endpoint& endpoint, const Context& ctx, ConnectionPool::Reservation slots);
   void send_due();
   // Whether the Pacer lets this group send a request now. Otherwise turn_ns_ is the time to ask again.
   bool take_turn(int64_t now_ns);
@@ -238,7 +238,7 @@ class RequestGroup {
   HeldLocks locks_;
   bool waits_for_outages_;
   int prior_stalls_ = 0;  // of the request whose outcome is being checked
-  HttpSessionPool::Loan session_;
+  HttpSession session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;
   int64_t turn_ns_ = 0;            // see take_turn()
