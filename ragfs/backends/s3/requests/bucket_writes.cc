@@ -114,6 +114,9 @@ bool lacks_batches(const S3Response& response) {
          code == "MalformedXML";
 }
 
+// For one key in the response to DeleteObjects, which has no status of its own.
+bool names_missing_key(std::string_view code) { return code == "NoSuchKey" || code == "NotFound" || code == "404"; }
+
 // Removes the keys that a later attempt may delete from `failed_keys`, and returns their objects.
 std::vector<ListedObject> extract_transient_failures(std::span<const ListedObject> objects,
                                                      std::vector<FailedKey>& failed_keys) {
@@ -471,7 +474,7 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
             RAGFS_RETURN_IF_ERROR(with_effect(Effect::unknown, support));
             if (*support == Support::rejected) return give_up_batches(/*is_lasting=*/true);
           }
-          if (key.code != "NoSuchKey") failed_keys.push_back(key);
+          if (!names_missing_key(key.code)) failed_keys.push_back(key);
         }
         return {};
       });

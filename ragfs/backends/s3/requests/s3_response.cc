@@ -112,7 +112,8 @@ bool S3Response::is_bad_request() const {
 
 bool S3Response::is_unproven_absence() const {
   if (status != 404 || http.status != 404) return false;  // they differ if another request has proved the absence
-  return !error || !error->code.starts_with("NoSuch");
+  // Stores differ in the code: NoSuchKey, NotFound or 404. RequestGroup::wait() turns NoSuchBucket into an error.
+  return !error || error->code.empty();
 }
 
 std::optional<uint64_t> S3Response::object_bytes() const {
