@@ -16,7 +16,7 @@ from harness.nodes import Node, new_s3_tree
 from harness.roots import make_tree
 from harness.s3_deployed import allow, cli, module_calls, objects_below, put_objects, send, session, use_keys
 from harness.s3_faults import error_reply
-from harness.s3_proxy import S3Proxy, endpoint
+from harness.s3_proxy import Request, S3Proxy, endpoint
 from harness.server import Server
 from harness.shared_minio import minio as minio
 from harness.workers import OURS
@@ -29,7 +29,7 @@ PAGES = {
     "api_gateway": (404, {"content-type": "application/json", "x-amzn-requestid": "1"}, b'{"message":"Not Found"}'),
     "soap": (404, {"content-type": "text/xml"}, b"<fault/>"),
     "empty": (404, {}, b""),
-    "xml": (404, {}, b"<Error><Code>RouteNotFound</Code></Error>"),
+    "xml": (404, {}, b"<Error><Message>no route</Message></Error>"),
     "like_a_store": LIKE_A_STORE,
 }
 NO_CACHE = {"enabled": False}
@@ -90,6 +90,27 @@ def test_the_404_of_a_proxy_proves_no_absence(store, tmp_path, page):
         result = ragfs(*options, *command.split(), code=5)
         assert "check the endpoint and its proxies" in result.stderr, command
     assert objects_below(store.minio, "") == FILES
+
+
+@pytest.mark.parametrize("code", ["NotFound", "404"])
+def test_any_error_document_proves_absence(store, tmp_path, code):
+    def renames_the_code(request):
+        # This store also refuses to delete a missing key.
+        if request.method == "DELETE" and send(store.minio, Request("HEAD", request.path, {}, {}))[0] == 404:
+            return error_reply(404, code)
+        reply = send(store.minio, request)
+        return error_reply(404, code) if reply[0] == 404 else reply
+
+    store.answer(lambda _: True, renames_the_code)
+    options = cli(tmp_path, store.url, "p", "filesystem", attempts=1)
+    for command in ("cat ~/none", "--bypass-cache stat ~/none", "cp ~/none ~/copy", "rm ~/none"):
+        assert "not found" in ragfs(*options, *command.replace("~", "/local/d").split(), code=1).stderr, command
+    for command in ("write ~/new x", "write --append ~/new y", "mv ~/a ~/moved", "rm -f ~/none", "rm ~/b", "mkdir ~/e"):
+        succeeds(*options, *command.replace("~", "/local/d").split())
+    results, _ = module_calls(store.url, "p", [["write", "/local/d/c", "new"], ["read", "/local/d/c"]])
+    assert results[2] == "new", results
+    assert objects_below(store.minio, "p/d/") | {"": ""} == {"": "", "new": "xy", "moved": "old", "c": "new", "e/": ""}
+    assert send(store.minio, Request("HEAD", "/tree/p/.ragfs-s3-epoch", {}, {}))[0] == 200
 
 
 def test_a_missing_bucket_proves_no_absence_of_a_file(store, tmp_path):

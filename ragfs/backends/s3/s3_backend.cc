@@ -7,6 +7,7 @@
 
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/features/proxy_probe.h"
 #include "ragfs/base/ca_bundle.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
@@ -69,9 +70,18 @@ bool lacks_put_conditions(const Bucket& bucket) {
   return !supports_put_conditions(bucket, {.deadline = Deadline::in_ms(kConditionProbeTimeoutMs)}).value_or(true);
 }
 
+Result<void> check_proxy(const Bucket& bucket) {
+  const Context ctx{.deadline = Deadline::in_ms(kConditionProbeTimeoutMs)};
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(bucket.endpoint(), ctx));
+  return check_current_replies(bucket.endpoint(), group, /*key=*/"");
+}
+
 std::vector<std::string> store_warnings(const Bucket& bucket) {
   const bool lacks_conditions = lacks_put_conditions(bucket);  // its responses also reveal the other problems
   std::vector<std::string> warnings;
+  if (const Result<void> current = check_proxy(bucket); !current && current.error().code == ErrorCode::read_only) {
+    warnings.push_back(current.error().message);
+  }
   if (bucket.endpoint().features.ignores_encryption) {
     warnings.emplace_back("the store does not confirm server_side_encryption, so objects may be stored unencrypted");
   }

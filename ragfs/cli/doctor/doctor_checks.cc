@@ -257,6 +257,10 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
     if (!describe) continue;
     const Result<std::string> text = describe({.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
     if (text && text->empty()) continue;
+    if (!text && text.error().code == ErrorCode::read_only) {
+      findings.push_back({"proxy of " + mounted.path, text.error().message, "", ExitCode::config});
+      continue;
+    }
     Finding finding{"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message};
     // Read-only credentials cannot test the conditions, and do not need them.
     finding.is_warning = !text && text.error().code != ErrorCode::permission_denied;

@@ -117,7 +117,9 @@ class StorageTester {
   }
 
   Finding finding_of_unwritable(const Error& error) {
-    const bool is_refused = error.code == ErrorCode::read_only || error.code == ErrorCode::permission_denied;
+    // An object store is read-only only if its probe has found an unsafe proxy, and that is a failure.
+    const bool is_read_only = error.code == ErrorCode::read_only && !services_.describe_conditions;
+    const bool is_refused = is_read_only || error.code == ErrorCode::permission_denied;
     if (is_refused && storage_.role != StorageRole::backup && first_.read_dir(context(), PathView())) {
       return Finding::warning(
           storage_.subject, "not tested, because it is read-only for this user: " + error.text(),

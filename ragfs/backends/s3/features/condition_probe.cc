@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/features/proxy_probe.h"
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
@@ -29,18 +30,20 @@ class ConditionProbe {
       : endpoint_(endpoint), group_(group), key_(std::move(key.stem)), is_permanent_(key.is_permanent) {}
   ConditionProbe(const ConditionProbe&) = delete;
   ConditionProbe& operator=(const ConditionProbe&) = delete;
-  // If the DELETE fails, a hidden object remains.
-  ~ConditionProbe() {
-    if (was_created_ && !is_permanent_) group_.run_cleanup({.method = "DELETE", .key = key_, .is_probe = true});
-  }
+  ~ConditionProbe() { remove_object(); }
 
   // Records the outcomes in the endpoint's StoreFeatures.
   Result<void> run(std::span<const StoreFeature> conditions) {
+    StoreFeatures& features = endpoint_.features;
+    const bool tests_replies = features.serves_stored_replies == Answer::unknown && !is_permanent_;
+    // A proxy that stores the status 404 will then hide the object from the probe's read.
+    if (tests_replies && features.suspects_proxy) RAGFS_RETURN_IF_ERROR(send({.method = "GET"}));
     for (const StoreFeature condition : conditions) {
-      if (endpoint_.features.is_known(condition)) continue;
+      if (features.is_known(condition)) continue;
       RAGFS_ASSIGN_OR_RETURN(const Support found, test(condition));
-      endpoint_.features.set_support(condition, found);
+      features.set_support(condition, found);
     }
+    if (tests_replies && was_read_) read_after_removal();
     return {};
   }
 
@@ -48,6 +51,23 @@ class ConditionProbe {
   enum class Object : uint8_t { absent, present, unknown };
   enum class Quotes : uint8_t { with, without };
   enum class Reply : uint8_t { accepted, condition_failed, key_missing, unsupported };
+
+  // If the DELETE fails, a hidden object remains.
+  void remove_object() {
+    if (!std::exchange(was_created_, false) || is_permanent_) return;
+    group_.run_cleanup({.method = "DELETE", .key = key_, .is_probe = true});
+  }
+
+  // One further read usually shows that no proxy serves stored replies. Otherwise proxy_probe.h decides.
+  void read_after_removal() {
+    remove_object();
+    const Result<S3Response> read = send({.method = "GET"});
+    if (read && read->proves_absence()) {
+      set_if_unknown(endpoint_.features.serves_stored_replies, Answer::no);
+    } else {
+      endpoint_.features.suspects_proxy = true;
+    }
+  }
 
   Result<Support> test(StoreFeature condition) {
     for (int round = 0; round < kProbeRounds; ++round) {
@@ -90,6 +110,7 @@ class ConditionProbe {
     RAGFS_RETURN_IF_ERROR(make(Object::present));
     // Real conditions use the ETag of a read, which a proxy may have changed. Some credentials may only write.
     RAGFS_ASSIGN_OR_RETURN(const S3Response read, send({.method = "GET"}));
+    was_read_ = was_read_ || read.ok();
     return send_if_etag(condition, read.ok() ? without_quotes(read.http.header("etag")) : written_etag_, quotes);
   }
 
@@ -220,6 +241,7 @@ class ConditionProbe {
   std::string written_etag_;
   std::string first_etag_;
   bool was_created_ = false;
+  bool was_read_ = false;
 };
 
 Result<void> probe_conditions(Endpoint& endpoint, RequestGroup& group, std::initializer_list<StoreFeature> conditions,
@@ -314,6 +336,10 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
       {StoreFeature::upload_condition, "conditions on multipart uploads"},
       {StoreFeature::delete_condition, "If-Match on DELETE"},
       {StoreFeature::batch_delete_condition, "ETags in DeleteObjects"}};
+  {  // the probes below need a group of their own
+    RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(bucket.endpoint(), ctx));
+    RAGFS_RETURN_IF_ERROR(test_current_replies(bucket.endpoint(), group, /*key=*/""));
+  }
   std::vector<std::string> enforced;
   std::vector<std::string_view> ignored;
   std::vector<std::string_view> rejected;

@@ -31,7 +31,8 @@ Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature
 Result<bool> is_wrong_refusal(Endpoint& endpoint, RequestGroup& group, const S3Request& request,
                               const S3Response& response);
 
-// Tests every condition, and returns the results and their consequence for `ragfs doctor`. Errors: as above.
+// Tests every condition, and returns the results and their consequence for `ragfs doctor`.
+// Errors: as above; read_only if a proxy serves stored replies (proxy_probe.h).
 Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx);
 
 // The next three take the lock that an operation needs. They do nothing without a Context::locks.intent.

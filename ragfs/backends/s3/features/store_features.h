@@ -22,7 +22,8 @@
 //
 // The status 200 alone does not prove success (outcome_checks.h). If the ETag is not the MD5 of the content, or differs
 // between kinds of request, the cache reads the file again, and a move compares contents. Requests carry Content-MD5,
-// and sign Host, Content-Type and each x-amz- header, as Ceph 19.2.6 requires.
+// and sign Host, Content-Type and each x-amz- header, as Ceph 19.2.6 requires. Range and the conditions of a read are
+// not signed, because a caching proxy removes them; range_reader.h checks what the reply holds.
 //
 // docs/guides/s3.md lists what a store must provide, and what the fallbacks cost.
 // Thread-safety: may be used from any thread.
@@ -112,6 +113,12 @@ class StoreFeatures {
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
   // A GET with If-None-Match was rejected or ignored, or its status 304 did not show the version.
   std::atomic<bool> lacks_conditional_get{false};
+  // yes: a HEAD was denied where a GET was not, so each HEAD is sent as a GET. nginx with proxy_cache passes a HEAD on
+  // as a GET, which breaks its signature.
+  std::atomic<Answer> breaks_heads{Answer::unknown};
+  // See proxy_probe.h.
+  std::atomic<bool> suspects_proxy{false};
+  std::atomic<Answer> serves_stored_replies{Answer::unknown};
   // The results of condition_probe.h.
   std::atomic<EtagKind> etag_kind{EtagKind::unknown};
   std::atomic<bool> delete_condition_probed{false};  // probe_delete_condition() is running, or need not run again

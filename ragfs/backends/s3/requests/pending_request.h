@@ -86,6 +86,7 @@ class PendingRequest {
   std::string query;  // canonical
   std::string body_sha256;
   std::shared_ptr<const Credentials> signed_with;
+  bool sends_head_as_get = false;  // see StoreFeatures::breaks_heads
 
   // The input of RequestGroup's choice between on_retry() and on_result().
   int stalled_attempts = 0;

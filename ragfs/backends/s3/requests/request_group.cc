@@ -9,6 +9,7 @@
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/features/proxy_probe.h"
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/endpoint_advice.h"
@@ -50,11 +51,13 @@ S3Call kind_of(const S3Request& request) {
   return request.method == "DELETE" || request.key.empty() ? S3Call::remove : S3Call::other;
 }
 
+bool only_reads(const S3Request& request) { return request.method == "GET" || request.method == "HEAD"; }
+
 // Whether readers can observe the request's effect. Uploaded parts are invisible until the upload is completed.
 bool changes_objects(const S3Request& request) {
   // "POST ?uploads" only begins a multipart upload. A PUT or DELETE with a query uploads a part or aborts an upload.
   if (request.method == "POST") return request.query.front().first != "uploads";
-  return request.method != "GET" && request.method != "HEAD" && request.query.empty();
+  return !only_reads(request) && request.query.empty();
 }
 
 // S3 requires a checksum for DeleteObjects and, under Object Lock, for each object and part.
@@ -63,6 +66,23 @@ void add_checksum(S3Request& request) {
   if (has_name(request.headers, "content-md5")) return;
   std::string md5 = md5_base64(request.body);
   if (!md5.empty()) request.headers.emplace_back("content-md5", std::move(md5));  // FIPS mode has no MD5
+}
+
+// Whether the caller needs only the headers of the object, so that the transfer of a large body is cut off.
+bool ignores_content(const PendingRequest& pending) { return pending.request.is_lookup || pending.sends_head_as_get; }
+
+// Learns StoreFeatures::breaks_heads from the response to a HEAD, and chooses the method of its next attempt. Returns
+// whether that attempt must follow at once, because a GET has yet to show the reason for a denial.
+bool retries_head_as_get(StoreFeatures& features, PendingRequest& pending, const S3Response& response) {
+  if (pending.request.method != "HEAD") return false;
+  const bool was_get = pending.sends_head_as_get;
+  if (response.ok() || (was_get && response.proves_absence())) {
+    set_if_unknown(features.breaks_heads, was_get ? Answer::yes : Answer::no);
+  }
+  const Answer breaks_heads = features.breaks_heads;
+  const bool retries = !was_get && response.status == 403 && breaks_heads != Answer::no;
+  pending.sends_head_as_get = retries || breaks_heads == Answer::yes;
+  return retries;
 }
 
 // A store may quote the token that it rejects.
@@ -135,9 +155,10 @@ size_t RequestGroup::start(S3Request request) {
   if (request.key.empty() && endpoint_->address.is_path_style) pending->path.pop_back();
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);
-  if (Result<void> safe = check_backslashes(*endpoint_, *this, request); !safe) {
-    pending->on_given_up(std::move(safe.error()));
-  }
+  pending->sends_head_as_get = request.method == "HEAD" && endpoint_->features.breaks_heads == Answer::yes;
+  Result<void> safe = check_backslashes(*endpoint_, *this, request);
+  if (safe && !only_reads(request) && !request.is_probe) safe = check_current_replies(*endpoint_, *this, request.key);
+  if (!safe) pending->on_given_up(std::move(safe.error()));
   if ((request.method == "PUT" && request.query.empty()) || has_name(request.query, "uploads")) {
     add_encryption(endpoint_->config, request.headers);
   }
@@ -204,22 +225,29 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
   if (pending.request.body.data() != nullptr && pending.request.method == "POST") {
     headers.emplace_back("content-type", "application/xml");
   }
-  const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
+  const std::string method = pending.sends_head_as_get ? "GET" : pending.request.method;
+  Signable signable{method, pending.path, pending.query, headers, pending.body_sha256};
+  if (only_reads(pending.request)) {
+    // A caching proxy removes these headers, and may evaluate them itself. The condition of a change stays signed, so
+    // that the store refuses the change if a proxy removes the condition.
+    std::erase_if(signable.headers,
+                  [](const auto& header) { return header.first == "range" || header.first.starts_with("if-"); });
+  }
   if (!config.is_anonymous) {
     headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
   }
-  if (pending.request.method == "GET" || pending.request.method == "HEAD") {
+  if (only_reads(pending.request)) {
     // For proxies. These are not signed, because a proxy may change them.
     headers.emplace_back("cache-control", "no-cache");
     headers.emplace_back("accept-encoding", "identity");
   }
   HttpRequest http;
-  http.method = pending.request.method;
+  http.method = method;
   http.url = endpoint_->address.origin() + pending.path + (pending.query.empty() ? "" : "?" + pending.query);
   http.headers = std::move(headers);
   http.body = pending.request.body;
   http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
-  if (pending.request.is_lookup) http.max_response_bytes = kMaxLookupBytes;
+  if (ignores_content(pending)) http.max_response_bytes = kMaxLookupBytes;
   return http;
 }
 
@@ -279,7 +307,8 @@ bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response
 // - A HEAD needs the permission to read the content. If the listing contains the key, the response becomes 200, with
 //   the object's attributes from the listing.
 void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Response& response) {
-  if (response.error && response.error->code != "AccessDenied") return;
+  // An archived object denies a HEAD that is sent as a GET.
+  if (response.error && response.error->code != "AccessDenied" && !(is_head && is_archived(response))) return;
   const Result<S3Response> listed = run(Bucket::find_request(*endpoint_, key));
   if (listed && !response.error) response.error = listed->error;  // the response to a HEAD gives no reason
   if (!listed || !listed->ok()) return;
@@ -343,7 +372,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   stats.latencies[std::to_underlying(kind_of(pending.request))].add(now_ns - pending.sent_ns());
   stats.received_bytes += http.body.size();
-  if (http.fault == HttpFault::unreadable && pending.request.is_lookup) http.fault = HttpFault::none;  // cut off by us
+  if (http.fault == HttpFault::unreadable && ignores_content(pending)) http.fault = HttpFault::none;  // cut off by us
   if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
   // In a large batch, the requests delay each other.
   constexpr size_t kMaxConcurrent = 8;
@@ -362,6 +391,9 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
                          error_of(response, describe_request(request), endpoint_->config), /*min_delay_ms=*/0);
   }
   track_response(pending, response);
+  if (retries_head_as_get(endpoint_->features, pending, response)) {
+    return pending.on_retry(AttemptEnd::not_started, /*due_ns=*/0);
+  }
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if ((response.status == 401 || response.status == 403) && !is_archived(response)) ++stats.denied;
   if (rejects_credentials(response) || denies_access(response)) endpoint_->outage.on_refused();
@@ -379,6 +411,7 @@ S3Response RequestGroup::interpret(const PendingRequest& pending, HttpResponse h
   response.status = http.status;
   response.http = std::move(http);
   learn_from(*endpoint_, request, response);
+  if (names_caching_proxy(response.http)) endpoint_->features.suspects_proxy = true;
   // The body of a successful GET is a file's content, even if it looks like an error document.
   const bool may_hold_error = response.status >= 300 || request.is_slow || request.check_outcome;
   if (may_hold_error) response.error = parse_error(response.http.body);
@@ -552,7 +585,7 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   if (result && request.method == "HEAD" && (result->status == 400 || needs_proof)) {
     return explain_head(std::move(request), *std::move(result));
   }
-  const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
+  const bool reads_object = !request.key.empty() && only_reads(request);
   if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
   if (reads_object) hide_stored_directory(*endpoint_, *this, request.key, result);
   return result;
