@@ -54,6 +54,11 @@ def test_operations_locks_and_doctor_work(store, name):
         assert "enforced: If-None-Match on PUT, If-Match on PUT" in command(proxy, new_prefix(), "doctor")
 
 
+def test_seaweedfs_has_directories_although_heads_become_gets(seaweedfs):
+    with behind_nginx(Store(seaweedfs), CACHE) as proxy:
+        check_random_operations(proxy, stress_seed(1), rounds=1, with_large_file=False)
+
+
 def test_the_storage_trials_pass(store):
     with behind_nginx(store, CACHE) as proxy:
         command(proxy, new_prefix(), "doctor", "--test-storage")

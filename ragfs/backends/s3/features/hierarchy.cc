@@ -303,9 +303,13 @@ void hide_stored_directory(Endpoint& endpoint, RequestGroup& group, const std::s
                            Result<S3Response>& response) {
   if (!response || response->status != 200 || key.ends_with('/')) return;
   if (endpoint.features.key_namespace == Namespace::flat) return;
-  if (response->http.header("x-amz-version-id") != "null" || response->http.header("content-length") != "0") return;
+  const std::string_view length = response->http.header("content-length");
+  // A GET returns the marker of a directory. Usually a HEAD corrects that, but not if it is sent as a GET too.
+  const bool may_be_marker = endpoint.features.breaks_heads == Answer::yes && (length == "0" || length == "1");
+  if (!may_be_marker && (response->http.header("x-amz-version-id") != "null" || length != "0")) return;
   if (!response->is_stored_directory()) {  // it has a marker, or is an empty file from before versioning
-    const Result<S3Response> listed = group.run(Bucket::list_request(key, /*by_directory=*/true, 2));
+    const Result<S3Response> listed =
+        group.run(Bucket::list_request(key, /*by_directory=*/true, may_be_marker ? 1000 : 2));
     if (!listed) response = listed;
     if (!listed || !listed->ok()) return;
     const Result<ListingPage> page = parse_listing(listed->http.body);
