@@ -39,7 +39,8 @@ Result<Appender::Request> Appender::next_request(PathView path) {
 Result<void> Appender::send(PathView path, const Request& request) {
   const bool creates = request.method == Method::create;
   const Context ctx = call_context(request.stored.size + request.data.size());
-  const WriteOptions options = tree_.if_unchanged(path, request.expected_version);
+  const WriteOptions options =
+      request.expected_version ? tree_.if_unchanged(path, *request.expected_version) : WriteOptions();
   const std::string_view data = request.data.empty() ? "" : request.data.view();
   Result<WriteResult> written =
       tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append, options);

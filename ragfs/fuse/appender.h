@@ -53,8 +53,8 @@ class Appender {
   struct Request {
     Bytes data;
     Method method = Method::create;
-    FileInfo stored = {};  // the attributes of the stored file before the request
-    std::string expected_version = {};
+    FileInfo stored = {};                              // the attributes of the stored file before the request
+    std::optional<std::string> expected_version = {};  // unset if the request has no condition
     bool is_reported = false;
   };
 

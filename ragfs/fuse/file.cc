@@ -549,7 +549,10 @@ Result<void> File::send_changes(PathView path) {
   }
   if (is_new) return send_whole(path, WriteFlag::create_new);
   RAGFS_ASSIGN_OR_RETURN(const std::string version, stored_.version(path));
-  return send_whole(path, WriteFlag::create, version);
+  // An edit of an empty file builds on no content. It is how most programs fill a file that they have created, so it
+  // must also work on a store that gives no versions.
+  if (version.empty() && stored_.info().size == 0) return send_whole(path, WriteFlag::create);
+  return send_whole(path, WriteFlag::create, tree_.if_unchanged(path, version));
 }
 
 Result<void> File::send_appends(PathView path) {
@@ -564,10 +567,9 @@ Result<void> File::send_appends(PathView path) {
   return {};
 }
 
-Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view expected_version) {
+Result<void> File::send_whole(PathView path, WriteFlag flag, const WriteOptions& options) {
   const DataSource source = contents_.source(path, contents_.size());
   const Context ctx = call_context(source.size);
-  const WriteOptions options = tree_.if_unchanged(path, expected_version);
   Result<WriteResult> written;
   Fingerprint sent{.size = source.size};
   if (source.size > kMaxPinnedBytes) {

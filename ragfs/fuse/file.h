@@ -211,7 +211,7 @@ class File {
   Result<void> upload(PathView path);
   Result<void> send_changes(PathView path);
   Result<void> send_appends(PathView path);
-  Result<void> send_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
+  Result<void> send_whole(PathView path, WriteFlag flag, const WriteOptions& options = {});
   // store_mode() and store_mtime() change the stored file, and then call check_outcome() to learn its new version. They
   // ignore a failure of check_outcome(), because the next lookup or upload calls it again.
   Result<void> store_mode(PathView path, uint32_t mode);

@@ -377,6 +377,17 @@ Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ct
   return drop_value(enforces(bucket, ctx, {StoreFeature::batch_delete_condition}, key));  // for Bucket::remove_many()
 }
 
+Result<void> protect_removal_without_etag(const Context& ctx, std::string_view key) {
+  if (ctx.locks.intent == nullptr) return {};
+  RAGFS_ASSIGN_OR_RETURN(const Excluded excluded, exclude_writers(ctx));
+  if (excluded == Excluded::all_writers) return {};
+  return missing_etag(key);
+}
+
+std::unexpected<Error> missing_etag(std::string_view name) {
+  return fail(ErrorCode::io, fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", name));
+}
+
 Result<TestedBy> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key,
                                            uint64_t bytes) {
   if (ctx.locks.intent == nullptr) return TestedBy::store;

@@ -48,6 +48,13 @@ enum class TestedBy : uint8_t { store, caller };
 Result<TestedBy> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key,
                                            uint64_t bytes);
 
+// For a removal that needs the ETag of `key` as its condition, if the store gave none. Only the lock can then protect
+// it, as at a store without conditions. Errors: those of IntentLock::make_exclusive(); missing_etag().
+Result<void> protect_removal_without_etag(const Context& ctx, std::string_view key);
+
+// The error for a change of `name` that would have no condition.
+std::unexpected<Error> missing_etag(std::string_view name);
+
 // The error for a file that does not match a VersionCondition.
 inline std::unexpected<Error> unexpected_version(PathView path) {
   return fail(ErrorCode::stale_handle, std::string(path.text()) + ": another process has changed the file");

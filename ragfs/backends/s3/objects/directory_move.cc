@@ -6,6 +6,7 @@
 #include <map>
 #include <ranges>
 
+#include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/listing/late_listings.h"
 #include "ragfs/backends/s3/requests/range_reader.h"
@@ -29,6 +30,12 @@ bool is_directory_marker(const ListedObject& object) { return object.key.ends_wi
 bool is_bookkeeping(const ListedObject& object) {
   const std::string_view name = std::string_view(object.key).substr(object.key.rfind('/') + 1);
   return is_lock_file_name(name) || (is_own_object(name) && name != kPlaceholderName);
+}
+
+// A text that changes with the content. Some stores list no ETags.
+std::string etag_or_substitute(const ListedObject& object) {
+  if (!object.etag.empty()) return object.etag;
+  return fmt::format("{} {}", object.size, object.mtime_ns + object.mtime_fraction_ns);
 }
 
 std::vector<std::string> object_keys(const std::unordered_map<std::string, std::string>& etags) {
@@ -85,7 +92,7 @@ Result<void> DirectoryMove::plan() {
 Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets) {
   RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> objects, bucket_.objects_below(call_.ctx, prefix));
   for (const ListedObject& object : objects) {
-    const bool is_new = moved_.emplace(object.key, object.etag).second;
+    const bool is_new = moved_.emplace(object.key, etag_or_substitute(object)).second;
     if (is_bookkeeping(object)) continue;
     const std::string rest = object.key.substr(prefix.size());
     RAGFS_ASSIGN_OR_RETURN(const std::string new_rest, respell_ ? respell_(rest) : rest);
@@ -103,6 +110,7 @@ Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordere
     if (is_directory_marker(object)) {
       directory_markers_.push_back({std::move(key), object.size == 0 ? "" : "\n", {.confirm = false}});
     } else {
+      if (object.etag.empty()) RAGFS_RETURN_IF_ERROR(protect_removal_without_etag(call_.ctx, object.key));
       copies_.push_back({object.key, std::move(key), object.size, object.etag});
     }
   }
@@ -294,7 +302,7 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
     const bool is_known = it != known.end();
     // Keep a directory marker if any key below it is kept. Reverse order visits those keys first.
     const bool is_marker = is_directory_marker(object);
-    if (is_known && (is_marker ? !last_kept.starts_with(object.key) : it->second == object.etag)) {
+    if (is_known && (is_marker ? !last_kept.starts_with(object.key) : it->second == etag_or_substitute(object))) {
       remove_directory = object.key == prefix;
       if (!remove_directory) unchanged.push_back(object);
       continue;

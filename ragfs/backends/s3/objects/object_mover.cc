@@ -17,10 +17,12 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
 // Deletes the object that was copied, unless it has been modified since.
 Result<Precondition> remove_copied_source(const Bucket& bucket, TrackedCall& call, const ObjectMeta& source) {
   // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
-  if (!bucket.endpoint().features.enforces(StoreFeature::delete_condition)) {
+  if (source.etag.empty() || !bucket.endpoint().features.enforces(StoreFeature::delete_condition)) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> current, bucket.head(call.ctx, source.key));
     if (!current) return Precondition::met;
-    if (current->etag != source.etag) return Precondition::failed;
+    const bool is_unchanged = source.etag.empty() ? current->size == source.size && current->mtime_ns == source.mtime_ns
+                                                  : current->etag == source.etag;
+    if (!is_unchanged) return Precondition::failed;
   }
   return bucket.remove(call, source.key, source.etag);
 }
@@ -119,6 +121,7 @@ Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, Pat
 }
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
+  if (source.etag.empty()) RAGFS_RETURN_IF_ERROR(protect_removal_without_etag(call.ctx, source.key));
   RAGFS_RETURN_IF_ERROR(copy_object(call, to, source, KeyLookup::NewEntry::probed_file));
   call.effect = Effect::partial;
   const auto not_deleted = [&](ErrorCode code, std::string_view reason) {
@@ -154,6 +157,9 @@ Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathV
                                          const PathState& target, const std::optional<std::string>& unfinished) const {
   RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory));
   RAGFS_ASSIGN_OR_RETURN(const std::string to_key, unfinished ? *unfinished : keys_.new_directory_key(call.ctx, to));
+  if (source.object && source.object->etag.empty()) {
+    RAGFS_RETURN_IF_ERROR(protect_removal_without_etag(call.ctx, source.object->key));
+  }
   // The store is asked only once a name has two spellings, so that other moves send no further request.
   std::optional<bool> escapes;
   const auto respell = [&](std::string_view rest) -> Result<std::string> {

@@ -19,6 +19,7 @@ namespace {
 
 // Removes `file` if it matches call.condition. Errors: also stale_handle.
 Result<void> remove_expected_version(const Bucket& bucket, TrackedCall& call, PathView path, const ObjectMeta& file) {
+  if (file.etag.empty()) return missing_etag(path.text());
   if (!call.condition.matches(file.file_meta().version)) return unexpected_version(path);
   RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket, call.ctx, file.key));
   const Result<Precondition> removed = bucket.remove(call, file.key, file.etag);
@@ -174,7 +175,8 @@ std::string ObjectRemover::etag_of_token(PathView path, std::string_view token, 
 
 Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path, std::string_view expected,
                                                Content content) const {
-  if (!is_lock_file_name(path.name())) {  // nobody replaces a lock file while its token is valid
+  const bool is_lock = is_lock_file_name(path.name());
+  if (!is_lock) {  // nobody replaces a lock file while its token is valid
     RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket_, call.ctx, codec_.file_key(path).value_or("")));
   } else if (const std::string etag = etag_of_token(path, expected, content);
              !etag.empty() && !call.condition.is_set()) {
@@ -186,6 +188,12 @@ Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path,
   if (!old && old.error().code == ErrorCode::not_found) return false;
   RAGFS_RETURN_IF_ERROR(old);
   if (old->data.view() != expected) return false;
+  if (old->meta.etag.empty()) {
+    // Where DELETE has a condition, the users of lock files rely on it. A store that never gives an ETag has none.
+    const bool has_condition = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
+    if (call.condition.is_set() || (is_lock && has_condition)) return missing_etag(path.text());
+    if (!is_lock) RAGFS_RETURN_IF_ERROR(protect_removal_without_etag(call.ctx, old->meta.key));
+  }
   if (!call.condition.matches(old->meta.file_meta().version)) return unexpected_version(path);
   RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged, bucket_.remove(call, old->meta.key, old->meta.etag));
   return unchanged == Precondition::met;

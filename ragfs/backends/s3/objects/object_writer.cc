@@ -65,11 +65,8 @@ Result<Precondition> protect_replacement(const Bucket& bucket, const Context& ct
 Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
                                  const ObjectMeta& old) {
   const Context& ctx = call.ctx;
+  if (old.etag.empty()) return missing_etag(path.text());
   if (!call.condition.matches(old.file_meta().version)) return unexpected_version(path);
-  if (old.etag.empty()) {  // the write would have no condition
-    return fail(ErrorCode::io,
-                fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
-  }
   RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket, ctx, put));
   RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged, protect_replacement(bucket, ctx, put, old));
   if (unchanged == Precondition::failed) return PutOutcome{Precondition::failed};
