@@ -19,9 +19,9 @@ class VersionCondition {
  public:
   // No condition.
   VersionCondition() = default;
-  // Matches only `version`. An empty version is unknown, and sets no condition.
+  // Matches only `version`. An empty version is unknown, and matches no file.
   static VersionCondition equals(std::string version) {
-    if (version.empty()) return {};
+    if (version.empty()) return no_file();
     return {Kind::equals, std::move(version)};
   }
   // Matches no file. For a caller that has found none at the path, and must not change one that has appeared since.

@@ -44,7 +44,7 @@ TEST_P(VersionConditions, AreCheckedOrRefused) {
   for (const ConditionalCall& call : conditional_calls(fs())) {
     SCOPED_TRACE(call.name);
     put("/f", "current");
-    for (const VersionCondition& condition : {outdated, VersionCondition::no_file()}) {
+    for (const VersionCondition& condition : {outdated, VersionCondition::no_file(), VersionCondition::equals("")}) {
       EXPECT_EQ(call.run(condition), call.is_declared ? "stale_handle" : "not_supported");
       ASSERT_EQ(get("/f"), "current");
     }
