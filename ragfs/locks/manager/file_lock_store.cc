@@ -375,16 +375,31 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   std::unreachable();
 }
 
+// renew_all() runs every third of the expiry time. A skipped token is thus renewed at 44% of that time at the latest,
+// which is before verify() or a release would renew it, and leaves time for a second attempt before usable_until().
+bool FileLockStore::can_skip_renewal(const File& file) const {
+  if (!file.has_young_confirmed_token(Clock::system().wall_ns(), io_.expire_ms() / 10)) return false;
+  // Only a renewal shows the sender of a handoff that the token has been adopted.
+  const auto offered = offered_names_.find(file.owner);
+  return file.parked_references() == 0 && (offered == offered_names_.end() || !offered->second.contains(file.name));
+}
+
 void FileLockStore::renew_all(const Cancellation& stop) {
-  std::vector<FilePtr> all;
+  std::vector<FilePtr> due;
   {
     const MutexLock lock(mutex_);
-    for (const auto& entry : files_) all.push_back(entry.second);
+    for (const auto& [key, file] : files_) {
+      if (file->access != File::Access::idle || !can_skip_renewal(*file)) due.push_back(file);
+    }
   }
-  for (const FilePtr& file : all) {
+  for (const FilePtr& file : due) {
     if (stop.is_requested()) return;
     const auto renew_file = [this, file] {
       const Exclusive exclusive(*this, *file);
+      {
+        const MutexLock lock(mutex_);
+        if (can_skip_renewal(*file)) return;  // the thread that was using the file may just have written its token
+      }
       // Give up the renewal at shutdown, or if a thread whose call was interrupted waits for this lock file. This scope
       // ends a wait for the backend's server. At shutdown, the cancellation also ends LockFileIo::replace()'s retries.
       const InterruptScope scope([&] { return renewals_.stopping() || file->access == File::Access::urgently_wanted; });

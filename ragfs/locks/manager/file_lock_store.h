@@ -264,6 +264,8 @@ class FileLockStore final : public LockStore {
   // Renews whatever holds the lock while `file` itself is missing: a second lock file beside a removed directory (the
   // guard), or a kernel lock on a full disk (the substitute). Does nothing if `file` has neither.
   Result<LockStatus> renew_stand_ins(File& file, const Cancellation* stop);
+  // Whether renew_all() may leave `file` to its next call. Needs no Exclusive while no other thread holds one.
+  bool can_skip_renewal(const File& file) const RAGFS_REQUIRES(mutex_);
   // Renews the lock: writes a token with the owner `token_owner` and the current time to `file`.
   Result<LockStatus> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
   // Creates the lock file with `token` when rewrite() has found it missing for a known reason: its directory was

@@ -11,6 +11,7 @@
 #include "ragfs/locks/manager/lock_manager.h"
 #include "ragfs/locks/manager/lock_names.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/eventually.h"
 #include "tests/support/fake_file_system.h"
 #include "tests/support/hooks/pause_points.h"
 
@@ -212,11 +213,33 @@ TEST_F(FileLockStoreTest, RefreshRenewsTheToken) {
   ASSERT_FALSE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
   const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
-  ours_.renew_all(Cancellation());
+  EXPECT_EQ(ours_.renew({request("/local/f")}, "us"), LockStatus::held);
   const auto after = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
   (void)ours_.release({request("/local/f")}, "us");
   EXPECT_FALSE(exists(file.text()));
+}
+
+TEST_F(FileLockStoreTest, AYoungTokenIsRenewedIfItsLastWriteHasFailed) {
+  struct WithSwaps final : FakeFileSystem {
+    FlaggedResult<bool> compare_and_write(const Context& ctx, PathView file, std::string_view, std::string_view text,
+                                          const VersionCondition&) override {
+      const Result<WriteResult> written = write(ctx, file, text, 0, WriteFlag::create);
+      if (!written) return std::unexpected(written.error());
+      return true;
+    }
+  };
+  const auto fs = std::make_shared<WithSwaps>();
+  ASSERT_TRUE(our_table_->mount(path("/fake"), std::make_shared<StatsFileSystem>(fs)).has_value());
+  const std::vector<LockRequest> locks = {request("/fake/f")};
+  ASSERT_FALSE((*ours_.acquire(locks, "us")).has_value());
+  const int64_t acquired_ns = ours_.renewed_at_ns(locks, "us");
+  fs->set_hook([](std::string_view, PathView) { return Error{ErrorCode::io, "injected failure"}; });
+  EXPECT_EQ(ours_.renew(locks, "us"), LockStatus::lost);
+  fs->set_hook({});
+  ours_.renew_all(Cancellation());
+  EXPECT_TRUE(eventually([&] { return ours_.renewed_at_ns(locks, "us") > acquired_ns; }));
+  (void)ours_.release(locks, "us");
 }
 
 // Simulates a process that was suspended for longer than the expiry time.
@@ -293,7 +316,7 @@ TEST_F(FileLockStoreTest, WidenedTokenIsRenewedAndReleased) {
   const Path file = path(directory_lock_path("/local/d"));
   const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
-  ours_.renew_all(Cancellation());
+  EXPECT_EQ(ours_.renew({exact}, "us"), LockStatus::held);
   EXPECT_GT(parse_lock_token(our_table_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
   (void)ours_.release({tree}, "us");
   EXPECT_TRUE(exists(file.text()));

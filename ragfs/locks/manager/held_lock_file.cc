@@ -23,6 +23,12 @@ bool HeldLockFile::may_be_missing() const {
   return state == LockFileState::displaced || state == LockFileState::deleted;
 }
 
+bool HeldLockFile::has_young_confirmed_token(int64_t now_ns, int64_t max_age_ms) const {
+  if (state_ != LockFileState::in_place || guard != nullptr || stored.tree != needs_tree_token()) return false;
+  const int64_t age_ns = now_ns - confirmed_ns_;  // negative if the wall clock was set back
+  return is_last_write_confirmed_ && age_ns >= 0 && age_ns < max_age_ms * kNsPerMs;
+}
+
 void HeldLockFile::on_first_token(LockToken token) {
   RAGFS_DCHECK(state_ == LockFileState::acquiring);
   stored = std::move(token);
@@ -40,6 +46,7 @@ void HeldLockFile::on_confirmed() {
   RAGFS_DCHECK(stored.tree == needs_tree_token());
   confirmed_ns_ = stored.time_ns;
   state_ = LockFileState::in_place;
+  is_last_write_confirmed_ = true;
   was_removed_on_offer_ = false;
   substitute_.reset();
 }
@@ -85,6 +92,7 @@ void HeldLockFile::on_rewrite_begun(const LockToken& next) {
   RAGFS_DCHECK(access != Access::idle && !has_ended() && !is_being_removed());
   if (recent_tokens_.size() == kMaxRecentTokens) recent_tokens_.erase(recent_tokens_.begin());
   recent_tokens_.push_back(next);
+  is_last_write_confirmed_ = false;
   if (state_ == LockFileState::deleted) state_ = LockFileState::displaced;
 }
 

@@ -105,6 +105,9 @@ class HeldLockFile {
   bool has_skipped_ancestors() const { return has_skipped_ancestors_; }
   bool is_being_removed() const { return removals_ > 0; }
   bool has_substitute() const { return substitute_ != nullptr; }
+  // Whether the last write of the file has succeeded, its token has the kind that the references need, and
+  // confirmed_ns() is less than `max_age_ms` before `now_ns`. A renewal would then change only the token's time.
+  bool has_young_confirmed_token(int64_t now_ns, int64_t max_age_ms) const;
 
   // --- Times ---
 
@@ -185,6 +188,7 @@ class HeldLockFile {
   uint32_t parked_references_ = 0;
   uint32_t removals_ = 0;
   bool has_skipped_ancestors_ = false;
+  bool is_last_write_confirmed_ = false;
   bool was_removed_on_offer_ = false;
   std::unique_ptr<KernelLocks::Substitute> substitute_;
 };

@@ -89,8 +89,8 @@ class LockStore {
   // The listings of subtrees with which this object has searched for lock files.
   virtual LatencySnapshot scans() const { return {}; }
 
-  // Renews all tokens. Must be called at intervals shorter than a token's lifetime. Returns early when `stop` becomes
-  // true. Slow renewals may continue in the background.
+  // Renews all tokens, but may skip those that are younger than a tenth of their lifetime. Must be called every third
+  // of that lifetime. Returns early when `stop` becomes true. Slow renewals may continue in the background.
   virtual void renew_all(const Cancellation& stop) = 0;
   // Permanently stops the renewals that renew_all() runs in the background, and waits until they have ended.
   virtual void cancel_renewals() {}
