@@ -112,9 +112,9 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& co
     if (SSL_CTX_load_verify_locations(context, config.ca_file.c_str(), nullptr) != 1) {
       return load_error("tls_ca_file", config.ca_file);
     }
-  } else {
+  } else if (!config.skip_verify) {
     SSL_CTX_set_default_verify_paths(context);
-    const std::string bundle = config.skip_verify ? "" : fallback_ca_bundle();
+    const std::string bundle = fallback_ca_bundle();
     if (!bundle.empty() && SSL_CTX_load_verify_locations(context, bundle.c_str(), nullptr) != 1) {
       return load_error("the system's CA bundle", bundle);
     }

@@ -4,10 +4,13 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <mysqld_error.h>
+#include <openssl/x509.h>
 #include <poll.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <charconv>
+#include <cstdlib>
 #include <optional>
 #include <utility>
 
@@ -94,6 +97,16 @@ std::vector<Row> rows_of(MYSQL_RES* result) {
   return rows;
 }
 
+// By default, the library trusts OpenSSL's CA bundle and its directory of CAs, and parses the whole bundle for each
+// connection. With only the directory, it reads just the CA that it needs, which takes a tenth of the time.
+// Returns that directory if `address` is verified with those defaults, and otherwise "".
+std::string system_ca_directory(const ServerAddress& address) {
+  if (address.tls != "verify" || !address.ca_file.empty() || !fallback_ca_bundle().empty()) return "";
+  const char* const chosen = std::getenv(X509_get_default_cert_dir_env());
+  const char* const directory = chosen != nullptr ? chosen : X509_get_default_cert_dir();
+  return ::access(directory, X_OK) == 0 ? directory : "";
+}
+
 }  // namespace
 
 // One call into the library, which blocks only in wait(). That callback has no user data, so it finds the call through
@@ -140,15 +153,24 @@ class MariadbConnection::Call {
 
 Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
   std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
-  RAGFS_RETURN_IF_ERROR(
-      opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms))));
+  const Deadline connect_end = Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms));
+  const std::string ca_directory = system_ca_directory(address);
+  Result<void> connected = opened->connect(address, ca_directory, connect_end);
+  const bool may_need_bundle = !connected && !ca_directory.empty() && !opened->timed_out_ &&
+                               mysql_errno(opened->connection_.get()) == CR_SSL_CONNECTION_ERROR;
+  if (may_need_bundle) {
+    opened.reset(new MariadbConnection(address));
+    connected = opened->connect(address, /*ca_directory=*/"", connect_end);
+  }
+  RAGFS_RETURN_IF_ERROR(connected);
   opened->lock_timeout_ms_ = address.lock_timeout_ms;
   RAGFS_ASSIGN_OR_RETURN(const auto limit, opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline));
   opened->max_packet_bytes_ = static_cast<uint64_t>(limit.rows.front().front().number);
   return std::unique_ptr<Connection>(std::move(opened));
 }
 
-Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline deadline) {
+Result<void> MariadbConnection::connect(const ServerAddress& address, const std::string& ca_directory,
+                                        Deadline deadline) {
   const Call call(*this, deadline, /*connecting=*/true);
   connection_.reset(mysql_init(nullptr));
   if (connection_ == nullptr) return fail(ErrorCode::network, fmt::format("{}: out of memory", name_));
@@ -169,6 +191,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
   mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
   const std::string ca_file = verify != 0 && address.ca_file.empty() ? fallback_ca_bundle() : address.ca_file;
   if (use_tls != 0 && !ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, ca_file.c_str());
+  if (!ca_directory.empty()) mysql_options(raw, MYSQL_OPT_SSL_CAPATH, ca_directory.c_str());
   const std::string password = address.password.value();
   // CLIENT_FOUND_ROWS makes an UPDATE count the matched rows, even if unchanged, as SQLite and PostgreSQL do.
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(), password.c_str(),

@@ -41,7 +41,8 @@ class MariadbConnection final : public Connection {
 
   explicit MariadbConnection(const ServerAddress& address)
       : name_(address.text("mysql")), stall_timeout_ms_(address.stall_timeout_ms + address.lock_timeout_ms) {}
-  Result<void> connect(const ServerAddress& address, Deadline deadline);
+  // Unless `ca_directory` is empty, only the CAs in that directory are trusted.
+  Result<void> connect(const ServerAddress& address, const std::string& ca_directory, Deadline deadline);
   std::unexpected<Error> make_error(unsigned int code, const char* message);
   // Sends `statements` in one request, and returns the result of the one with the index `wanted`.
   Result<QueryResult> query(std::string_view statements, size_t wanted, Deadline deadline);
