@@ -152,6 +152,64 @@ TEST_F(S3WriteHints, AMutationBeforeTheIntentCancelsThem) {
   EXPECT_EQ(overtaken(write_to("/a/d/h/g"), replace_parent), "not_a_directory");
 }
 
+// The directory /a/d is known, and the directories below it are new.
+class S3KnownAncestor : public S3WriteHints {
+ protected:
+  void SetUp() override {
+    S3WriteHints::SetUp();
+    warm_up();
+    ASSERT_EQ(stat("/a/d"), "directory");
+  }
+  Result<WriteResult> put_file(std::string_view path, const Context& with = {}) {
+    return ours->write(with, P(path), "z", 0, WriteFlag::create);
+  }
+};
+
+TEST_F(S3KnownAncestor, IsNotCheckedWithinTheBound) {
+  const auto checks = [&](const char* path, const Context& with = {}) {
+    return checks_of([&] { return kind(put_file(path, with)); }).contains("KEY");
+  };
+  EXPECT_FALSE(checks("/a/d/x/y/f"));
+  EXPECT_TRUE(checks("/a/d/bypassed/f", {.bypass = {.cache = true}}));
+  clock.advance_ms(kOldMs);
+  EXPECT_TRUE(checks("/a/d/old/f"));
+
+  mount.is_openviking_storage = false;
+  ours = open_node();
+  ASSERT_EQ(stat("/a/d"), "directory");
+  EXPECT_TRUE(checks("/a/d/other_mount/f"));
+}
+
+TEST_F(S3KnownAncestor, LeavesTheChecksOfTheNewDirectories) {
+  put("/a/d/outside", "kept");
+  EXPECT_EQ(kind(put_file("/a/d/outside/f")), "not_a_directory");
+  EXPECT_EQ(kind(put_file("/a/d/outside/y/f")), "not_a_directory");
+  EXPECT_EQ(mkdir("/a/d/outside/y"), "not_a_directory");
+  EXPECT_EQ(get("/a/d/outside"), "kept");
+}
+
+TEST_F(S3KnownAncestor, IsCheckedIfAMutationPrecedesTheIntent) {
+  for (const bool is_recursive : {false, true}) {
+    const std::string dir = fmt::format("/a/{}", is_recursive);
+    const std::string file = dir + "/f";
+    write(*ours, file);
+    const auto replace_directory = [&] {
+      EXPECT_TRUE(is_recursive ? theirs->remove_all(ctx, P(dir)) : theirs->remove(ctx, P(file)));
+      write(*theirs, dir);
+    };
+    EXPECT_EQ(overtaken([&] { return put_file(dir + "/x/f"); }, replace_directory), "not_a_directory") << dir;
+  }
+}
+
+TEST_F(S3KnownAncestor, AFileThatAnotherProgramCreatesAfterOurReadIsReplaced) {
+  mount.content_revalidate_ms = 0;
+  ours = open_node();
+  ASSERT_EQ(kind(ours->read(ctx, P("/a/d/x/f"), 0, 0)), "not_found");
+  put("/a/d/x/f", "outside");
+  EXPECT_EQ(kind(put_file("/a/d/x/f")), "ok");
+  EXPECT_EQ(get("/a/d/x/f"), "z");
+}
+
 // As the FUSE mount does for open(O_EXCL) and close().
 TEST_F(S3WriteHints, ReplacingOurNewEmptyFileNeedsNoHead) {
   warm_up();

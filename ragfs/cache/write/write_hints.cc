@@ -15,6 +15,20 @@ std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader,
   return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
 }
 
+// True if a read has recently found no file at `path`, and the log shows no change of that path since.
+bool was_read_as_missing(MountCacheState& mount, PathView path) {
+  const CachePath target = mount.cache_path(path);
+  const std::optional<ReadStart> check = target.confirmations->find_check(target, Confirmations::kIsAbsent);
+  return check && mount.ages().is_recent(check->time_ns) && target.check_path(check->stamp) == Validity::valid;
+}
+
+std::optional<PathView> nearest_known_directory(KnownDirectories& directories, PathView path) {
+  for (; !path.is_root(); path = path.parent()) {
+    if (is_servable(directories.expectation_of(path))) return path;
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
@@ -28,7 +42,7 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
                          mount.backend().traits().guarantees.listings_prove_absence &&
                          mount.trusts_absence(path, *listed.absent_at_ns);
   const std::optional<CacheHit> file = is_absent ? std::nullopt : peek_target(mount, reader, path);
-  if (is_absent) target_.state = CachedTarget::State::absent;
+  if (is_absent || was_read_as_missing(mount, path)) target_.state = CachedTarget::State::absent;
   if (file && !file->envelope.info.version.empty()) {
     target_ = {CachedTarget::State::file, std::string(file->envelope.info.version)};
     is_version_recent_ = file->validity == Validity::valid;
@@ -40,7 +54,17 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   hints_.is_not_directory = (is_file || is_absent) && mount.omits_directory_check();
   hints_.has_parent =
       is_file || listed.has_parent || (!path.is_root() && is_servable(directories.expectation_of(path.parent())));
+  if (!hints_.has_parent && mount.omits_directory_check()) {
+    known_ancestor_ = nearest_known_directory(directories, path.parent());
+  }
   old_listing_ = listed.old_listing;
+}
+
+bool WriteHints::is_still_directory(PathView dir) const {
+  for (; !dir.is_root(); dir = dir.parent()) {
+    if (mount_.cache_path(dir).check_own(ObjectKind::file, before_) != Validity::valid) return false;
+  }
+  return true;
 }
 
 // Drops each hint that another mutation may have made false since `before_`, because the backend would skip a check on
@@ -60,10 +84,13 @@ CreationHints WriteHints::hints() const {
   if (!target.view().shows_no_change(mount_.identity()->object_id(path_, ObjectKind::listing), before_)) {
     hints.is_absent = false;
   }
-  for (PathView dir = path_.parent(); hints.has_parent && !dir.is_root(); dir = dir.parent()) {
-    hints.has_parent = mount_.cache_path(dir).check_own(ObjectKind::file, before_) == Validity::valid;
-  }
+  hints.has_parent = hints.has_parent && is_still_directory(path_.parent());
   return hints;
+}
+
+std::optional<PathView> WriteHints::known_ancestor() const {
+  if (!known_ancestor_ || mount_.cache_path(path_).check_subtrees(before_) != Validity::valid) return std::nullopt;
+  return is_still_directory(*known_ancestor_) ? known_ancestor_ : std::nullopt;
 }
 
 CachedTarget WriteHints::target(const VersionCondition& condition) const {
