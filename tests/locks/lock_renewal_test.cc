@@ -23,7 +23,9 @@ class LockSimulationOfYoungTokens : public testing::TestWithParam<bool> {
   }
 
   LockWorld::Held lock(const std::string& path) { return world_.acquire(0, {of_lock_set(path, false)}); }
-  void pass_until_ms(int64_t time_ms) const { sleep_until(Deadline::at_ns(start_ns_ + time_ms * kNsPerMs)); }
+  void pass_until_ms(int64_t time_ms) const {
+    pass_ms(time_ms - (Clock::system().monotonic_ns() - start_ns_) / kNsPerMs);
+  }
   int puts_of(const LockWorld::Held& held) { return puts_[key_of_path(held->lock_set.lock_paths.front())]; }
 
   std::map<std::string, int> puts_;  // by key

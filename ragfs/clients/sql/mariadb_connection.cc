@@ -159,7 +159,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   const bool may_need_bundle = !connected && !ca_directory.empty() && !opened->timed_out_ &&
                                mysql_errno(opened->connection_.get()) == CR_SSL_CONNECTION_ERROR;
   if (may_need_bundle) {
-    opened.reset(new MariadbConnection(address));
+    opened = std::unique_ptr<MariadbConnection>(new MariadbConnection(address));
     connected = opened->connect(address, /*ca_directory=*/"", connect_end);
   }
   RAGFS_RETURN_IF_ERROR(connected);
