@@ -17,16 +17,26 @@ FILES = [f"{ANCESTORS[-1]}/skill{skill}/references/{number}.md" for skill in ran
 UNLOCKED = {"disable_auto_pathlock": "true"}  # OpenViking holds the lock of the whole account
 
 
+def write_unlocked(client, file: str) -> None:
+    client.write(f"/local/{file}", file.encode(), ctx=UNLOCKED)
+
+
 def write_missing_files(client) -> None:
     for file in FILES:
         with pytest.raises(Exception, match="not found|no such"):
             client.read(f"/local/{file}")
     with ThreadPoolExecutor(4) as threads:
-        list(threads.map(lambda file: client.write(f"/local/{file}", file.encode(), ctx=UNLOCKED), FILES))
+        list(threads.map(lambda file: write_unlocked(client, file), FILES))
 
 
-def test_known_ancestors_and_missing_files_are_not_looked_up(minio):
-    with S3Proxy(minio) as proxy:
+def test_known_ancestors_and_missing_files_are_not_checked(minio):
+    listed = []
+
+    def record_listing(request, forward):
+        listed.append(request.query.get("prefix", ""))
+        return forward(request)
+
+    with S3Proxy(minio, record_listing) as proxy:
         plugin, parameters = new_s3_tree(proxy.url)
         with ModuleProcess(plugin, parameters) as client:
             for directory in ANCESTORS:
@@ -37,4 +47,17 @@ def test_known_ancestors_and_missing_files_are_not_looked_up(minio):
             sent = Counter((method, path.removeprefix(prefix)) for method, path, _ in list(proxy.requests))
             assert [directory for directory in ANCESTORS if sent["GET", directory]] == []
             assert {(sent["GET", file], sent["PUT", file]) for file in FILES} == {(1, 1)}
+            assert [prefix for prefix in listed if prefix.endswith(".md/")] == []
             assert [client("read", f"/local/{file}").decode() for file in FILES] == FILES
+
+
+def test_a_file_cannot_replace_a_directory_that_appeared_after_its_read(minio):
+    tree = new_s3_tree(minio)
+    with ModuleProcess(*tree) as client, ModuleProcess(*tree) as other:
+        client("mkdir", "/local/new")
+        with pytest.raises(RuntimeError, match="NotFound"):
+            client("read", "/local/new/a/name")
+        other("write", "/local/new/a/name/file", b"kept")
+        with pytest.raises(RuntimeError, match="directory"):
+            client(write_unlocked, "new/a/name")
+        assert client("read", "/local/new/a/name/file") == b"kept"

@@ -216,8 +216,13 @@ void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns)
   // Store an empty listing for the new directory. If a cached listing showed that the path was absent, the backend may
   // have trusted it (CreationHints::is_absent) and not looked for keys below the path. The evidence that the directory
   // is empty is then as old as that cached listing, so the new listing gets the same age.
-  store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
-                        {});
+  const CachePath dir = mount_.cache_path(path_);
+  const ReadStart start{commit, found_.absent_at_ns.value_or(began_ns)};
+  store_updated_listing(ctx, core_, mount_, dir, start, {});
+  // Parallel writes invalidate that listing, but WriteHints still needs to know when the directory was empty.
+  if (mount_.omits_directory_check()) {
+    dir.confirmations->add(dir, ObjectKind::listing, hash64(ListingVersion().text()), start);
+  }
 }
 
 void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {

@@ -2,6 +2,9 @@
 
 #include <string>
 
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/scan/listing_version.h"
+
 namespace ragfs {
 namespace {
 
@@ -20,6 +23,20 @@ bool was_read_as_missing(MountCacheState& mount, PathView path) {
   const CachePath target = mount.cache_path(path);
   const std::optional<ReadStart> check = target.confirmations->find_check(target, Confirmations::kIsAbsent);
   return check && mount.ages().is_recent(check->time_ns) && target.check_path(check->stamp) == Validity::valid;
+}
+
+// True if an ancestor of `path` was empty so recently that a listing of that time would still prove an absence. A read
+// that finds no file may have relied on an old listing to rule out a directory, so the read alone does not show that.
+bool is_in_new_directory(MountCacheState& mount, PathView path) {
+  const uint64_t empty_listing = hash64(ListingVersion().text());
+  for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
+    const CachePath at = mount.cache_path(dir);
+    const std::optional<ReadStart> empty = at.confirmations->find(at, ObjectKind::listing, empty_listing);
+    if (empty && mount.ages().is_recent(empty->time_ns) && at.check_subtrees(empty->stamp) == Validity::valid) {
+      return mount.cache_path(path).check_path(empty->stamp) == Validity::valid;
+    }
+  }
+  return false;
 }
 
 std::optional<PathView> nearest_known_directory(KnownDirectories& directories, PathView path) {
@@ -42,7 +59,8 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
                          mount.backend().traits().guarantees.listings_prove_absence &&
                          mount.trusts_absence(path, *listed.absent_at_ns);
   const std::optional<CacheHit> file = is_absent ? std::nullopt : peek_target(mount, reader, path);
-  if (is_absent || was_read_as_missing(mount, path)) target_.state = CachedTarget::State::absent;
+  const bool was_missing = was_read_as_missing(mount, path);
+  if (is_absent || was_missing) target_.state = CachedTarget::State::absent;
   if (file && !file->envelope.info.version.empty()) {
     target_ = {CachedTarget::State::file, std::string(file->envelope.info.version)};
     is_version_recent_ = file->validity == Validity::valid;
@@ -51,7 +69,8 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   const bool is_file =
       listed.kind != FileKind::directory && (listed.kind == FileKind::file || (file && is_servable(file->validity)));
   hints_.is_absent = is_absent;
-  hints_.is_not_directory = (is_file || is_absent) && mount.omits_directory_check();
+  const bool is_new = was_missing && listed.kind != FileKind::directory && is_in_new_directory(mount, path);
+  hints_.is_not_directory = (is_file || is_absent || is_new) && mount.omits_directory_check();
   hints_.has_parent =
       is_file || listed.has_parent || (!path.is_root() && is_servable(directories.expectation_of(path.parent())));
   if (!hints_.has_parent && mount.omits_directory_check()) {
