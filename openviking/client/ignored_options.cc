@@ -6,6 +6,8 @@
 #include <nlohmann/json.hpp>
 #include <string_view>
 
+#include "ragfs/config/scalars.h"
+
 namespace ragfs::openviking {
 
 using Json = nlohmann::json;
@@ -38,7 +40,8 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   // under its name.
   const Json cache = section("cache");
   const bool enabled = cache.value("enabled", Json()) == true;
-  const Json provider = cache.value("provider", Json());
+  Json provider = cache.value("provider", Json());
+  if (provider.is_string()) provider = without_outer_spaces(provider.get<std::string>());
   OptionNames used = {"enabled", "runtime_enabled", "shared_redis_ttl_seconds"};
   if (enabled) used.emplace_back("traversal_mode");
   if (cache.contains("instances") || cache.contains("cachefs")) {

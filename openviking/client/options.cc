@@ -84,7 +84,7 @@ ClientResult<Json> provider_section_of(Json given, bool is_used) {
   if (!given.is_object()) return bad_cache("each of cache.instances must be an object");
   if (given["provider"].is_null()) given["provider"] = "redis";
   if (!given["provider"].is_string()) return bad_cache("provider must be a string");
-  const auto provider = given["provider"].get<std::string>();
+  const std::string provider = without_outer_spaces(given["provider"].get<std::string>());
   if (is_used && provider != "redis" && provider != "dynamic" && !given[provider].empty()) {
     return bad_cache(fmt::format("the parameters of provider {} belong in the file that RAGFS_CONFIG names", provider));
   }

@@ -21,8 +21,7 @@ constexpr int64_t kOvInstanceTtlSeconds = 300;
 constexpr int64_t kOvInstanceConnectTimeoutMs = 10'000;
 constexpr int64_t kOvInstanceCommandTimeoutMs = 5'000;
 // The keys of `params` that have the same name and meaning in RAGFS.
-constexpr std::array kSharedRedisKeys = {"mode",
-                                         "endpoints",
+constexpr std::array kSharedRedisKeys = {"endpoints",
                                          "username",
                                          "password_env",
                                          "master_name",
@@ -75,15 +74,21 @@ void read_ov_redis(const JsonDocument& conf, const std::string& params, OvValues
   for (const char* name : kSharedRedisKeys) {
     values.copy(key_path_in(params, name), key_path_in("storage.agfs.cache.redis", name));
   }
-  for (std::string& endpoint : redis.endpoints) endpoint = ov_redis_endpoint(endpoint);
-  for (std::string* variable : {&redis.password_env, &redis.sentinel_password_env}) {
-    if (without_outer_spaces(*variable).empty()) variable->clear();
+  if (const std::string mode = params + ".mode"; conf.has(mode)) {
+    values.record_place(mode, "storage.agfs.cache.redis.mode");
+    redis.mode = values.choice(mode, {"standalone", "cluster", "sentinel"}, OvSpelling::any_outer_spaces_and_case);
   }
+  for (std::string& endpoint : redis.endpoints) endpoint = ov_redis_endpoint(endpoint);
   redis.given_password = values.secret(params + ".password");
   redis.given_sentinel_password = values.secret(params + ".sentinel_password");
+  // OpenViking's module treats these values as absent if they are blank, but otherwise keeps their spaces.
+  for (std::string* text : {&redis.username, &redis.password_env, &redis.given_password, &redis.sentinel_username,
+                            &redis.sentinel_password_env, &redis.given_sentinel_password}) {
+    if (without_outer_spaces(*text).empty()) text->clear();
+  }
   values.copy(params + ".default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
   // OpenViking 0.5.4 to 0.5.7 pass 0 for no limit. We bound every wait, so the default of its later releases applies.
-  if (const std::string timeout = params + ".command_timeout_ms"; conf.at(timeout) == 0 || conf.at(timeout) == "0") {
+  if (const std::string timeout = params + ".command_timeout_ms"; ov_number(conf.at(timeout)) == 0) {
     cache.operation_timeout_ms = kOvInstanceCommandTimeoutMs;
   } else {
     values.copy(timeout, "storage.agfs.cache.operation_timeout_ms");
@@ -105,6 +110,11 @@ void read_ov_dynamic(const JsonDocument& conf, const std::string& params, OvValu
 
 bool has_ov_instances(const JsonDocument& conf) { return conf.has("cache.instances") && !conf.has("cache.provider"); }
 
+std::string ov_provider_name(const JsonDocument& conf, const std::string& section) {
+  const nlohmann::json& name = conf.at(section + ".provider");
+  return name.is_string() ? without_outer_spaces(name.get<std::string>()) : "";
+}
+
 std::string ov_provider_section(const JsonDocument& conf, OvService service) {
   for (const OvServiceKeys& keys : kOvServices) {
     if (keys.service != service || conf.at(fmt::format("{}.{}", keys.section, keys.selector)) != "cache") continue;
@@ -120,7 +130,7 @@ std::string ov_main_provider_section(const JsonDocument& conf) {
   for (const OvServiceKeys& keys : kOvServices) {
     std::string section = ov_provider_section(conf, keys.service);
     if (section.empty()) continue;
-    const bool is_suitable = keys.service == OvService::files || conf.at(section + ".provider") == "redis";
+    const bool is_suitable = keys.service == OvService::files || ov_provider_name(conf, section) == "redis";
     if (is_suitable || !has_ov_instances(conf)) return section;
   }
   return "";
@@ -139,8 +149,9 @@ void read_ov_provider(const JsonDocument& conf, const std::string& section, OvVa
     return values.error(conf.has(section) ? provider : section,
                         fmt::format("is missing; the backend \"cache\" needs a {}, such as redis", provider));
   }
-  if (conf.at(provider) == "redis") read_ov_redis(conf, params, values, cache);
-  cache.provider = values.choice(provider, {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"});
+  if (ov_provider_name(conf, section) == "redis") read_ov_redis(conf, params, values, cache);
+  cache.provider = values.choice(provider, {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"},
+                                 OvSpelling::any_outer_spaces);
   if (cache.provider == "memory") cache.provider = "embedded";
   values.record_place(provider, "storage.agfs.cache.provider");
   if (cache.provider == "dynamic") read_ov_dynamic(conf, params, values, cache);
@@ -164,7 +175,7 @@ Result<CacheConfig> translate_ov_provider(const JsonDocument& conf, const std::s
 
 std::vector<std::string> ov_redis_keys() {
   std::vector<std::string> names(kSharedRedisKeys.begin(), kSharedRedisKeys.end());
-  names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
+  names.insert(names.end(), {"mode", "password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
   return names;
 }
 

@@ -23,6 +23,9 @@ enum class OvService : uint8_t { files, locks, coordination, queues, backups };
 // A file with both forms has the old one, because only the releases before 0.5.6 accept it.
 bool has_ov_instances(const JsonDocument& conf);
 
+// Returns the provider that the provider section `section` names, without outer spaces, or else "".
+std::string ov_provider_name(const JsonDocument& conf, const std::string& section);
+
 // Returns the provider section that `service` uses, which may be missing from `conf`, or "" if it uses none.
 std::string ov_provider_section(const JsonDocument& conf, OvService service);
 

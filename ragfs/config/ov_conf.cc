@@ -125,7 +125,7 @@ void warn_of_unknown_keys(const JsonDocument& conf, ParseReport& report) {
   if (has_ov_instances(conf)) warn_unless_known(conf, "cache", {"instances"}, report);
   for (const std::string& section : all_provider_sections(conf)) {
     warn_unless_known(conf, section, {"provider", "params"}, report);
-    if (conf.at(section + ".provider") == "redis")
+    if (ov_provider_name(conf, section) == "redis")
       warn_unless_known(conf, section + ".params", ov_redis_keys(), report);
   }
   // A misspelled `enabled` or `key_file` would store plaintext, or use another key.
@@ -195,9 +195,7 @@ class Translator {
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
     const std::string timeout = section + "lock_timeout_secs";
-    const nlohmann::json& seconds = conf_.at(timeout);
-    const bool is_usable =
-        parse_real(seconds.is_string() ? seconds.get<std::string>() : seconds.dump()).value_or(-1) >= 0;
+    const bool is_usable = !conf_.at(timeout).is_boolean() && ov_number(conf_.at(timeout)) >= 0;
     if (is_usable || scope == OvScope::module) {
       values_.copy(timeout, timeout);
     } else if (conf_.has(timeout)) {  // OpenViking starts, because it ignores the key
@@ -206,9 +204,9 @@ class Translator {
     values_.record_place(section + "provider", section + "provider");
     if (pathlock.provider != "cache") return;
     pathlock.service_name = cache_.name_space;
-    const std::string provider = ov_provider_section(conf_, OvService::locks) + ".provider";
-    if (conf_.at(provider) != "redis") {
-      values_.error(section + "provider", fmt::format("\"cache\" requires {} \"redis\"", provider));
+    const std::string provider = ov_provider_section(conf_, OvService::locks);
+    if (ov_provider_name(conf_, provider) != "redis") {
+      values_.error(section + "provider", fmt::format("\"cache\" requires {}.provider \"redis\"", provider));
     }
   }
 
@@ -227,7 +225,7 @@ class Translator {
     read_ov_provider(conf_, main, values_, cache_);
     // This key gives the files a lifetime of their own, because other services of an instance may need the lifetime 0.
     const std::string lifetime = "storage.agfs.cachefs.shared_redis_ttl_seconds";
-    if (out_.files_use_provider && conf_.at(lifetime) != 0) {
+    if (out_.files_use_provider && ov_number(conf_.at(lifetime)) != 0) {
       values_.copy(lifetime, "storage.agfs.cache.default_ttl_seconds");
     }
   }
@@ -403,8 +401,7 @@ class Translator {
 
   void read_log() {
     std::string& level = out_.config.log.level;
-    level = values_.text("log.level", level);
-    for (char& c : level) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    level = in_lower_case(values_.text("log.level", level));
     if (level == "warning") level = "warn";
     if (level == "trace" || level == "notset") level = "debug";
     if (level == "critical" || level == "fatal") level = "error";
@@ -491,13 +488,13 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   }
   for (const std::string name : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
                                  "use_ssl", "lib_path", "redirects"}) {
-    const bool is_default = name == "timeout" && conf.at(agfs + name) == 10;
+    const bool is_default = name == "timeout" && ov_number(conf.at(agfs + name)) == 10;
     warn_if(!is_default, agfs + name, "has no effect and is ignored; remove it");
   }
   warn_if(conf.has(agfs + "s3.bucket") && conf.at(agfs + "backend") != "s3", agfs + "s3",
           "has no effect unless storage.agfs.backend is \"s3\"");
   const std::string main = ov_main_provider_section(conf);
-  const nlohmann::json& provider = conf.at(main + ".provider");
+  const std::string provider = ov_provider_name(conf, main);
   // Named instances also serve parts of OpenViking that do not concern the storage.
   warn_if(main.empty() && !has_ov_instances(conf), "cache",
           "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
@@ -509,8 +506,7 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
           agfs + "content_cache.enabled",
           "OpenViking then serves texts without asking RAGFS, and misses the changes of other processes; set it to "
           "false unless this server is the only writer");
-  const nlohmann::json& workers = conf.at("server.workers");
-  warn_if(workers.is_number() && workers > 1 && conf.at(agfs + "pathlock.provider") == "memory",
+  warn_if(ov_number(conf.at("server.workers")) > 1 && conf.at(agfs + "pathlock.provider") == "memory",
           agfs + "pathlock.provider",
           "with \"memory\", the server cannot start with several workers; use \"filesystem\" or \"cache\"");
   for (const char* section : {"storage", "cache", "encryption"}) {

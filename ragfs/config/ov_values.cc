@@ -66,6 +66,11 @@ std::string ov_user_path(const std::string& path) {
   return ov_absolute_path(home ? *home + path.substr(slash) : path);
 }
 
+std::optional<double> ov_number(const nlohmann::json& value) {
+  if (value.is_boolean()) return value == true ? 1 : 0;
+  return parse_real(value.is_string() ? value.get<std::string>() : value.dump());
+}
+
 OvValues::OvValues(const JsonDocument& conf, Config& config, ParseReport& report) : conf_(conf), report_(report) {
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
     members_[path] = {&field, const_cast<void*>(field.member_of(owner))};  // `config` is not const
@@ -98,9 +103,12 @@ bool OvValues::boolean(const std::string& key, bool fallback) {
   return value.value_or(fallback);
 }
 
-std::string OvValues::choice(const std::string& key, const std::vector<std::string>& allowed) {
+std::string OvValues::choice(const std::string& key, const std::vector<std::string>& allowed, OvSpelling spelling) {
   std::string value = allowed.front();
-  if (conf_.has(key)) parse_field(Field().one_of(allowed), node(key), key, &value, report_);
+  Node word = node(key);
+  if (spelling != OvSpelling::exact) word.text = without_outer_spaces(word.text);
+  if (spelling == OvSpelling::any_outer_spaces_and_case) word.text = in_lower_case(word.text);
+  if (conf_.has(key)) parse_field(Field().one_of(allowed), word, key, &value, report_);
   return value;
 }
 

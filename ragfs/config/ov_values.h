@@ -4,7 +4,9 @@
 // Thread safety: not synchronized.
 #pragma once
 
+#include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -20,6 +22,12 @@ namespace ragfs {
 std::string ov_absolute_path(const std::string& path);
 // The same, after expanding `~` and `~USER`.
 std::string ov_user_path(const std::string& path);
+
+// Returns the number that OpenViking reads from `value`, which may also be a text or a boolean.
+std::optional<double> ov_number(const nlohmann::json& value);
+
+// What OpenViking ignores when it compares a word.
+enum class OvSpelling : uint8_t { exact, any_outer_spaces, any_outer_spaces_and_case };
 
 class OvValues {
  public:
@@ -37,7 +45,8 @@ class OvValues {
   std::string secret(const std::string& key);
   bool boolean(const std::string& key, bool fallback);
   // The first of `allowed` is the default.
-  std::string choice(const std::string& key, const std::vector<std::string>& allowed);
+  std::string choice(const std::string& key, const std::vector<std::string>& allowed,
+                     OvSpelling spelling = OvSpelling::exact);
   // Stores the value of `key`, if it has one, in the field with the RAGFS key `path`.
   void copy(const std::string& key, const std::string& path);
   // The same for a parameter of a backup. OpenViking converts none of them, and the module ignores a string in place of

@@ -1,6 +1,6 @@
 #include "ragfs/config/scalars.h"
 
-#include <algorithm>
+#include <array>
 #include <cctype>
 #include <charconv>
 #include <cmath>
@@ -9,12 +9,11 @@ namespace ragfs {
 namespace {
 
 constexpr double kTwoToThe63 = 0x1p63;
-
-std::string in_lower_case(std::string_view text) {
-  std::string lower(text);
-  for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  return lower;
-}
+// The characters that Python's str.strip() removes.
+constexpr std::array kPythonSpaces = {" ",      "\t",     "\n",     "\v",     "\f",     "\r",     "\x1c",   "\x1d",
+                                      "\x1e",   "\x1f",   "\u0085", "\u00a0", "\u1680", "\u2000", "\u2001", "\u2002",
+                                      "\u2003", "\u2004", "\u2005", "\u2006", "\u2007", "\u2008", "\u2009", "\u200a",
+                                      "\u2028", "\u2029", "\u202f", "\u205f", "\u3000"};
 
 template <typename Number>
 std::optional<Number> parse_digits(std::string_view text) {
@@ -31,9 +30,20 @@ std::optional<Number> parse_digits(std::string_view text) {
 }  // namespace
 
 std::string without_outer_spaces(std::string_view text) {
-  constexpr std::string_view kSpaces = " \t\n\v\f\r";
-  text = text.substr(0, text.find_last_not_of(kSpaces) + 1);
-  return std::string(text.substr(std::min(text.find_first_not_of(kSpaces), text.size())));
+  for (size_t size = std::string_view::npos; size != text.size();) {
+    size = text.size();
+    for (const std::string_view space : kPythonSpaces) {
+      while (text.starts_with(space)) text.remove_prefix(space.size());
+      while (text.ends_with(space)) text.remove_suffix(space.size());
+    }
+  }
+  return std::string(text);
+}
+
+std::string in_lower_case(std::string_view text) {
+  std::string lower(text);
+  for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  return lower;
 }
 
 std::optional<bool> parse_ov_boolean(std::string_view text) {

@@ -10,7 +10,10 @@
 
 namespace ragfs {
 
+// Like Python's str.strip(), this also removes Unicode's spaces, such as the no-break space of a copied text.
 std::string without_outer_spaces(std::string_view text);
+// Changes only ASCII letters.
+std::string in_lower_case(std::string_view text);
 
 // Accepts what OpenViking (pydantic) does: true, yes, on and 1, their opposites, and their first letters, in any case.
 std::optional<bool> parse_ov_boolean(std::string_view text);

@@ -3,9 +3,11 @@
 
 #include <cstdlib>
 #include <filesystem>
+#include <map>
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
@@ -145,6 +147,44 @@ TEST(ConfigSpellings, BooleansAndNumbers) {
   }
   for (const std::string number : {"1.5", "1,000", "1.000", "1e30", "nan", "5s", "''", "[1]"}) {
     expect_outcome(with_cache_line("sdk_concurrency: " + number), "is not allowed; an integer");
+  }
+}
+
+TEST(ConfigSpellings, OvConfIsNormalizedAsByOpenViking) {
+  // Each mark stands for one value: the clean spelling first, and then those that OpenViking reads alike.
+  const std::map<std::string, std::vector<std::string>> spellings = {
+      {"PROVIDER", {R"("redis")", R"(" redis ")", R"("\tredis\r\n")", R"("\u3000 redis\u00a0")"}},
+      {"NAME", {R"("team")", R"("\u00a0team ")"}},
+      {"MODE", {R"("cluster")", R"(" Cluster ")"}},
+      {"BLANK", {R"("")", R"(" ")"}},
+      {"ZERO", {"0", R"("0")", R"(" 0.0 ")", "0.0", "false"}},
+      {"SIZE", {"8", R"("8\u00a0")", "8.0"}},
+  };
+  const std::string provider = R"({"provider": PROVIDER, "params": {"mode": MODE, "username": BLANK, "password": BLANK,
+                                   "command_timeout_ms": ZERO, "pool_size": SIZE}})";
+  const auto filled = [&](std::string text, const std::string& varied, const std::string& value) {
+    for (const auto& [mark, values] : spellings) {
+      for (size_t at = text.find(mark); at != std::string::npos; at = text.find(mark)) {
+        text.replace(at, mark.size(), mark == varied ? value : values.front());
+      }
+    }
+    return text;
+  };
+  for (const std::string& cache : {provider, R"({"instances": {"default": )" + provider + "}}"}) {
+    const std::string text = R"({"service_name": NAME, "cache": )" + cache + R"(, "storage": {"agfs": {
+        "cachefs": {"backend": "cache", "shared_redis_ttl_seconds": ZERO}, "pathlock": {"provider": "cache"}}}})";
+    const Config clean = parse_config(filled(text, "", ""), "/etc/f").value();
+    EXPECT_EQ(clean.cache.provider, "redis");
+    for (const auto& [mark, values] : spellings) {
+      for (const std::string& value : values) {
+        const auto config = parse_config(filled(text, mark, value), "/etc/f");
+        ASSERT_TRUE(config) << value << ": " << config.error().message;
+        EXPECT_EQ(config_as_yaml(*config), config_as_yaml(clean)) << mark << " as " << value;
+        EXPECT_EQ(config->cache.redis.given_password, "");
+        EXPECT_EQ(config->warnings, clean.warnings);
+      }
+    }
+    expect_outcome(filled(text, "PROVIDER", R"("Redis")"), "did you mean \"redis\"?");  // OpenViking refuses it too
   }
 }
 
