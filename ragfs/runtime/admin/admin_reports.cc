@@ -193,7 +193,10 @@ HealthReport with_host_details(HealthReport report, HostDetails details) {
   if (details == HostDetails::shown) return report;
   size_t position = 0;
   for (ComponentHealth& component : report.components) {
-    component.detail.clear();
+    // The detail of a disk without room has only sizes, which a caller needs in order to see the cause.
+    const bool has_no_room =
+        component.kind == ComponentKind::disk && component.degradation == Degradation::failing_writes;
+    if (!has_no_room) component.detail.clear();
     if (component.kind == ComponentKind::disk) component.name = std::to_string(position++);
   }
   return report;

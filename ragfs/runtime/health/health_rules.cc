@@ -130,7 +130,12 @@ ComponentHealth lock_server_health(const std::optional<Error>& failure) {
 ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider) {
   using enum ProviderDisk::State;
   ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
-  if (disk.state == serving) return health;
+  if (disk.state == serving && disk.reason.empty()) return health;
+  if (disk.state == serving) {
+    health.degradation = Degradation::failing_writes;
+    return state_setter(health)(HealthState::down, "the disk has no room", disk.reason,
+                                "free space on its file system, or lower min_free_bytes");
+  }
   const std::string_view in_use_hint = provider_descriptor(provider).disk_in_use_hint;
   if (disk.is_used_elsewhere && !in_use_hint.empty()) {
     return state_setter(health)(HealthState::down, "the disk is absent", disk.reason, std::string(in_use_hint));

@@ -73,6 +73,7 @@ Result<void> DiskTier::start() {
   }
   reclaimer_ = std::make_unique<Reclaimer>(config_, events_, io_, fence_, status_, counters_, *index_, buckets_,
                                            *files_, *tombstones_, prober_);
+  reclaimer_->measure_free_bytes();
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
                                            *reclaimer_, first_bucket_id);
   reader_ = std::make_unique<DiskReader>(config_, io_, status_, counters_, *index_, buckets_, prober_, *reclaimer_);

@@ -104,6 +104,9 @@ class DiskTier {
   uint64_t errors(DiskOp op) const { return io_.errors(op); }
   uint64_t objects() const { return index_->size(); }
   uint64_t used_bytes() const { return reclaimer_->used_bytes(); }
+  // Returns why the file system would have no room for objects even if the tier were empty, or else "". Does no I/O, so
+  // the answer is as old as the last write or probe.
+  std::string shortage() const { return reclaimer_->shortage(); }
   uint64_t index_bytes() const { return index_->memory_bytes(); }
   size_t buckets() const { return buckets_.count(); }
   const TombstoneLog& tombstones() const { return *tombstones_; }

@@ -13,6 +13,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/size_text.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 #include "ragfs/store/disk/file_names.h"
 #include "ragfs/store/index/change_tracker.h"
@@ -41,9 +42,25 @@ uint64_t Reclaimer::used_bytes() const {
   return buckets_.bytes() + files_.quarantined_bytes() + tombstones_.records() * sizeof(Tombstone);
 }
 
-bool Reclaimer::has_space(uint64_t bytes) {
+uint64_t Reclaimer::measure_free_bytes() {
   uint64_t free = UINT64_MAX;
   io_.free_bytes(free);  // if this call fails, only the configured capacity limits the space
+  free_bytes_.store(free);
+  return free;
+}
+
+// A disk whose own buckets fill the file system works as intended, so their space counts as available. During recovery,
+// that space is not known yet.
+std::string Reclaimer::shortage() const {
+  const uint64_t free = free_bytes_.load();
+  const uint64_t needed = config_.min_free_bytes + margin_bytes();
+  if (status_.recovering() || free >= needed || free + used_bytes() >= needed) return "";
+  return fmt::format("its file system has {} free, but min_free_bytes is {}, and the cache needs {} beyond that",
+                     format_bytes(free), format_bytes(config_.min_free_bytes), format_bytes(margin_bytes()));
+}
+
+bool Reclaimer::has_space(uint64_t bytes) {
+  const uint64_t free = measure_free_bytes();
   const uint64_t used = used_bytes();
   const bool limited = config_.clock->monotonic_ns() < quota_until_ns_.load();
   const uint64_t capacity = limited ? std::min(config_.capacity_bytes, quota_bytes_.load()) : config_.capacity_bytes;
@@ -110,7 +127,7 @@ Deadline Reclaimer::run_pass() {
   // Evict until there is room for the bytes that the writers have requested, plus an eighth of a bucket. Without this
   // margin, nothing would be evicted after on_quota_exceeded(), which sets the capacity to exactly the current usage,
   // unless a writer had requested space.
-  const uint64_t target = requested + config_.bucket_bytes / 8;
+  const uint64_t target = requested + margin_bytes();
   bool enough = has_space(target);
   // Limit the evictions by the current number of buckets, so that the loop ends even if writers keep adding buckets.
   for (size_t left = buckets_.count() + 1; !enough && left > 0 && status_.usable(); --left) {

@@ -70,6 +70,10 @@ class Reclaimer {
   void on_quota_exceeded();
   // Size of the buckets, the quarantined (damaged) files and the tombstone log.
   uint64_t used_bytes() const;
+  // Asks the file system for its free space, and keeps the answer for shortage(). Each write and each pass does so too.
+  uint64_t measure_free_bytes();
+  // See DiskTier::shortage().
+  std::string shortage() const;
 
   // Physically removes all keys that start with one of `prefixes`, as DiskTier::purge() describes. Recovery must have
   // finished.
@@ -80,6 +84,8 @@ class Reclaimer {
 
   Deadline run_pass();
   bool has_space(uint64_t bytes);
+  // The room that a pass frees beyond the writers' requests.
+  uint64_t margin_bytes() const { return config_.bucket_bytes / 8; }
   void compact_log();
   // Deletes the files of buckets that are not in the index (strays; see bucket_files.h). Fences the disk if that fails
   // and the log of deletes, which cannot shrink while strays exist, has grown to over four times its limit.
@@ -108,6 +114,8 @@ class Reclaimer {
   BucketFiles& files_;
   TombstoneLog& tombstones_;
   DiskProber& prober_;
+
+  std::atomic<uint64_t> free_bytes_{UINT64_MAX};  // the last result of measure_free_bytes()
 
   // The temporary capacity set by on_quota_exceeded(), and the time at which it ends.
   std::atomic<uint64_t> quota_bytes_{UINT64_MAX};

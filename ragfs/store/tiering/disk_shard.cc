@@ -193,7 +193,7 @@ ProviderDisk DiskShard::describe() const {
   if (released_.is_set()) return out_of_service(State::drained, "taken out of service by an operator");
   ProviderDisk disk{.directory = directory(),
                     .state = State::serving,
-                    .reason = "",
+                    .reason = disk_->shortage(),
                     .objects = disk_->objects(),
                     .used_bytes = disk_->used_bytes(),
                     .capacity_bytes = config_.disk.capacity_bytes};
