@@ -6,6 +6,7 @@
 
 #include "python/bind.h"
 #include "python/skipped.h"
+#include "ragfs/runtime/tree/index_guard.h"
 
 namespace ragfs::python {
 namespace {
@@ -272,6 +273,27 @@ void bind_mutations(ClientClass& type) {
       arg("path"), arg("mode"), arg("ctx") = none);
 }
 
+// Asks IndexGuard for ragfs_asyncio. `change` is "replace", "remove", "remove_tree", "move" or "copy"; the last two
+// take the source and the target. The paths are results of _normalize(), and `accepted_risk` is an IndexRisk.
+void check_index(const BoundClient& self, const std::string& change, const std::vector<std::string>& texts,
+                 uint8_t accepted_risk) {
+  std::vector<PathView> paths;
+  paths.reserve(texts.size());
+  for (const std::string& text : texts) paths.push_back(PathView::from_normal(text));
+  const IndexGuard index(self.client->instance(), static_cast<IndexRisk>(accepted_risk));
+  const Result<void> allowed = without_gil([&] {
+    if (change == "replace") return index.check_replacements(Context(), paths);
+    if (change == "move") return index.check_move(Context(), paths.at(0), paths.at(1));
+    if (change == "copy") return index.check_copy(Context(), paths.at(0), paths.at(1));
+    return index.check_removal(Context(), paths.at(0), /*recursive=*/change == "remove_tree");
+  });
+  if (allowed) return;
+  if (IndexGuard::is_refusal(allowed.error())) {
+    throw_verbatim({"PermissionError", IndexGuard::text_for_python(allowed.error())});
+  }
+  throw_error(openviking::to_client_error(allowed.error(), "", openviking::ClientOp::stat));
+}
+
 void bind_moves(ClientClass& type) {
   const py::none none;
   type.def(
@@ -345,6 +367,7 @@ void bind_files(ClientClass& type) {
   type.def("grep_files", grep_files, arg("paths"), arg("pattern"), arg("case_insensitive") = false,
            arg("node_limit") = none, arg("ctx") = none, arg("before_context") = 0, arg("after_context") = 0,
            arg("max_threads") = none, arg("files_with_matches") = false);
+  type.def("_check_index", check_index, arg("change"), arg("paths"), arg("accepted_risk"));
   bind_mutations(type);
   bind_moves(type);
   bind_listings(type);

@@ -12,6 +12,8 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from ragfs_python import RAGFSBindingClient
 from ragfs_python._inline import run_method
 
+from ragfs_asyncio._index import GuardedChanges
+
 __all__ = ["AsyncClient"]
 
 _P = ParamSpec("_P")
@@ -45,17 +47,23 @@ def _method(
     name = method.__name__
 
     async def call(self: "AsyncClient", /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
-        return await runner(self.sync, name, args, kwargs)
+        return await runner(self._guarded if hasattr(GuardedChanges, name) else self.sync, name, args, kwargs)
 
     call.__name__, call.__qualname__, call.__doc__ = name, f"AsyncClient.{name}", method.__doc__
     return call
 
 
 class AsyncClient:
-    """The methods of a RAGFSBindingClient as coroutines, with the same arguments, results and exceptions."""
+    """The methods of a RAGFSBindingClient as coroutines, with the same arguments, results and exceptions.
 
-    def __init__(self, client: RAGFSBindingClient):
+    A change that OpenViking's index would miss raises PermissionError, unless one of these options confirms it:
+    accept_stale_index: remove, replace and move indexed files, although search then still returns their old content.
+    accept_lost_acls: also move and copy resources that may have access rules, which their new names lack.
+    """
+
+    def __init__(self, client: RAGFSBindingClient, *, accept_stale_index: bool = False, accept_lost_acls: bool = False):
         self.sync = client
+        self._guarded = GuardedChanges(client, accept_stale_index, accept_lost_acls)
 
     ls = _method(RAGFSBindingClient.ls)
     read = _method(RAGFSBindingClient.read)

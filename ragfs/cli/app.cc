@@ -209,6 +209,7 @@ class CommandLine {
     write->add_option("--offset", write_.offset, "overwrite in place, starting at this byte; the file must exist")
         ->type_name("BYTES");
     write->add_flag("-p,--parents", write_.parents, "create missing parent directories");
+    add_risk_flag(*write, IndexRisk::stale, write_.accepted_risk);
     add_risk_flag(*write, IndexRisk::lost_acls, write_.accepted_risk);
 
     auto* mkdir = add_command(app_, "mkdir", "create directories",
@@ -250,6 +251,7 @@ class CommandLine {
     cp->add_flag("-r,--recursive", cp_.recursive, "include directories and their contents");
     cp->add_flag("-T,--no-target-directory", cp_.no_target_directory,
                  "copy onto TO instead of into it; repeats an interrupted copy");
+    add_risk_flag(*cp, IndexRisk::stale, cp_.accepted_risk);
     add_risk_flag(*cp, IndexRisk::lost_acls, cp_.accepted_risk);
   }
 

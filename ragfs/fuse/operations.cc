@@ -82,12 +82,22 @@ Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
 
 // --- Descriptors ---
 
+// The index guard must refuse before the data is staged, because many programs ignore the result of close(), and a
+// write through mmap() has no result. So a guarded file opens only for appending, like one with `chattr +a`.
+Result<void> Operations::check_replacement(const Node& node, uint64_t first_byte) {
+  const bool is_new = node.file->may_be_temporary() || node.file->status().stored_state == StoredFile::State::absent;
+  if (is_new || node.is_unlinked) return {};
+  return retry_until(tree_.retry_deadline(), tree_.traits(node.path),
+                     [&] { return tree_.index_guard().check_replacement(call_context(), node.path, first_byte); });
+}
+
 Result<Descriptor> Operations::open_locked(const Node& node, int flags, pid_t thread) {
   const bool reads = (flags & O_ACCMODE) != O_WRONLY;
   const bool writes = access_of(flags) != Access::read;
   Result<void> allowed = check_access(node.id, (reads ? R_OK : 0) | (writes ? W_OK : 0), thread);
   if (allowed && writes) allowed = tree_.check_changeable(node.path);
   if (allowed && writes) allowed = write_back_.check_backlog();
+  if (allowed && writes && (flags & (O_APPEND | O_TRUNC)) != O_APPEND) allowed = check_replacement(node, 0);
   RAGFS_RETURN_IF_ERROR(allowed);
   node.file->expire_pages(node.path, tree_.pages_expiry(node.path));
   Result<Descriptor> descriptor = node.file->open(node.path, flags, thread);
@@ -168,7 +178,9 @@ Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data
     writers_.on_write(node.inode_number, caller);
   }
   if (kind == WriteKind::append) return node.file->append(node.path, offset, data, caller.thread);
-  Result<void> written = node.file->write(node.path, offset, data);
+  Result<void> written;
+  if (writers_.is_for_appending(node.inode_number, caller.writer)) written = check_replacement(node, offset);
+  if (written) written = node.file->write(node.path, offset, data);
   // Log and count the failed write of a mapped page, because the program may never call msync() and see the error.
   if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node.path, written.error());
   return written;
@@ -176,6 +188,7 @@ Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data
 
 Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  if (writers_.is_for_appending(node.inode_number, caller.writer)) RAGFS_RETURN_IF_ERROR(check_replacement(node, size));
   writers_.on_resize(node.inode_number, caller);
   return node.file->resize(node.path, size);
 }

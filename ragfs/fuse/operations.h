@@ -62,6 +62,7 @@ class Operations {
   int earlier_errno(const Node& node, Caller caller);
   Result<void> report_unknown_appends(const Node& node, FlushCause cause, Caller caller);
   Result<Descriptor> open_locked(const Node& node, int flags, pid_t thread);
+  Result<void> check_replacement(const Node& node, uint64_t first_byte);
   bool stores_directory_attributes(const Node& node) const;
 
   const MountOptions& options_;

@@ -24,6 +24,12 @@ bool Writers::awaits_close(uint64_t inode, WriterId id) {
   return !get(inode, id).authors.empty();
 }
 
+bool Writers::is_for_appending(uint64_t inode, WriterId id) {
+  if (id == kNoWriter) return false;
+  const MutexLock lock(mutex_);
+  return (get(inode, id).flags & (O_APPEND | O_CREAT | O_TRUNC)) == O_APPEND;
+}
+
 void Writers::remove(uint64_t inode, WriterId id) {
   const MutexLock lock(mutex_);
   std::map<WriterId, Writer>& writers = by_inode_[inode];

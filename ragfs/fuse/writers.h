@@ -49,6 +49,9 @@ class Writers {
   WriterId add(uint64_t inode, int flags, pid_t thread, uint64_t unknown_appends);
   // Whether any process has written through the open file `id` since the last close(2) of `id` that uploaded the file.
   bool awaits_close(uint64_t inode, WriterId id);
+  // Whether `id` has opened an existing file with O_APPEND and kept its data. It can still overwrite that data, through
+  // ftruncate(), mmap() or fcntl(). False for kNoWriter.
+  bool is_for_appending(uint64_t inode, WriterId id);
   void remove(uint64_t inode, WriterId id);
 
   // The caller of the next four methods must hold the lock of the file's path. That lock ensures that changes and

@@ -144,7 +144,7 @@ def test_the_command_only_reads_if_the_locks_are_in_a_database(provider, tmp_pat
     assert succeeds(*config, "cat", f"{d}/f") == "old"
     before = read_tree(storage)
     for command in (
-        ("write", f"{d}/f", "new"),
+        ("write", "--accept-stale-index", f"{d}/f", "new"),
         ("rm", "-r", "--accept-stale-index", d),
         ("mv", "--accept-stale-index", d, f"{d}2"),
         ("cp", f"{d}/f", f"{d}/g"),

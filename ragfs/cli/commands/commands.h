@@ -120,7 +120,7 @@ struct TransferOptions {
   std::string directory;       // on the host
   std::string path = "/";      // in the tree
   std::optional<size_t> jobs;  // threads
-  bool accepts_lost_acls = false;
+  IndexRisk accepted_risk = IndexRisk::none;
 };
 ExitCode run_import(Session& session, const TransferOptions& options);
 ExitCode run_export(Session& session, const TransferOptions& options);

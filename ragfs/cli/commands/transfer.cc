@@ -50,8 +50,14 @@ bool has_same_content(StoredDigests& digests, const Context& context, PathView p
 class Importer final : public Copier {
  public:
   Importer(Instance& instance, const Context& context, const HostDirectory& host, StoredDigests& digests,
-           PathView target)
-      : instance_(instance), fs_(instance.fs()), context_(context), host_(host), digests_(digests), target_(target) {}
+           PathView target, IndexGuard index)
+      : instance_(instance),
+        fs_(instance.fs()),
+        context_(context),
+        host_(host),
+        digests_(digests),
+        target_(target),
+        index_(index) {}
 
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
 
@@ -92,9 +98,14 @@ class Importer final : public Copier {
       Result<Bytes> source = host_.read(file.from);
       if (!source) {
         results[i] = std::unexpected(std::move(source.error()));
-      } else if (!is_finished(file, source_of(source->view()))) {
-        sources.emplace_back(i, *std::move(source));
+        continue;
       }
+      if (is_finished(file, source_of(source->view()))) continue;
+      if (Result<void> allowed = check_replacement(file); !allowed) {
+        results[i] = std::unexpected(std::move(allowed.error()));
+        continue;
+      }
+      sources.emplace_back(i, *std::move(source));
     }
     if (sources.empty()) return results;
     std::vector<WriteItem> items;
@@ -109,6 +120,10 @@ class Importer final : public Copier {
  private:
   bool is_finished(const CopyEntry& file, const DataSource& content) const {
     return has_same_size(file) && has_same_content(digests_, context_, file.to, *file.existing, content);
+  }
+
+  Result<void> check_replacement(const CopyEntry& file) const {
+    return file.existing ? index_.check_replacement(context_, file.to) : Result<void>();
   }
 
   Result<CopiedFile> finish(PathView path, const DataSource& content, const Result<WriteResult>& written) const {
@@ -129,6 +144,7 @@ class Importer final : public Copier {
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
     RAGFS_ASSIGN_OR_RETURN(const DataSource source, host_.open_source(file.from));
     if (is_finished(file, source)) return CopiedFile{.skipped = true};
+    RAGFS_RETURN_IF_ERROR(check_replacement(file));
     const Result<Mount> mount = instance_.table().mount_of(file.to);
     if (mount) RAGFS_RETURN_IF_ERROR(check_file_size(mount->file_system->traits(), source.size));
     if (mount && !mount->file_system->traits().costs.streams_writes && source.size > kMaxWholeFileBytes) {
@@ -145,13 +161,15 @@ class Importer final : public Copier {
   const HostDirectory& host_;
   StoredDigests& digests_;
   const Path target_;
+  const IndexGuard index_;
 };
 
 // An exported file gets the modification time of its source.
 class Exporter final : public Copier {
  public:
-  Exporter(Instance& instance, const Context& context, const HostDirectory& host, StoredDigests& digests)
-      : instance_(instance), context_(context), host_(host), digests_(digests) {}
+  Exporter(Instance& instance, const Context& context, const HostDirectory& host, StoredDigests& digests,
+           IndexGuard index)
+      : instance_(instance), context_(context), host_(host), digests_(digests), index_(index) {}
 
   // read_dir() hides all internal names, but not all of them are ours. read_internal_dir() lacks the mount points.
   Result<std::vector<FileInfo>> list_source(PathView dir) override {
@@ -217,6 +235,7 @@ class Exporter final : public Copier {
   }
 
   Result<CopiedFile> write(const CopyEntry& file, const DataSource& content) const {
+    if (file.existing) RAGFS_RETURN_IF_ERROR(index_.check_host_replacement(host_.host_path(file.to)));
     uint64_t offset = 0;
     const auto next_chunk = [&]() -> Result<Bytes> {
       const uint64_t size = std::min(kCopyBatchBytes, content.size - offset);
@@ -232,6 +251,7 @@ class Exporter final : public Copier {
   const Context& context_;
   const HostDirectory& host_;
   StoredDigests& digests_;
+  const IndexGuard index_;
 };
 
 // Errors: invalid_argument if a localfs mount stores files at or below `path` in `directory`, or the other way round.
@@ -402,8 +422,9 @@ Result<std::set<std::string>> target_accounts_with_acls(Instance& instance, cons
 }  // namespace
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
+  const bool accepts_lost_acls = options.accepted_risk == IndexRisk::lost_acls;
   const std::set<std::string> accounts =
-      options.accepts_lost_acls ? std::set<std::string>() : exported_accounts_with_acls(options.directory);
+      accepts_lost_acls ? std::set<std::string>() : exported_accounts_with_acls(options.directory);
   if (!accounts.empty()) return refuse_lost_acls(session, accounts);
   create_private_databases(session, options.path, [&](const Config&) { return mask_of_host_tree(options.directory); });
   const ScopedUmask umask(mask_of_host_path(options.directory));
@@ -413,11 +434,12 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     Context context = transfer_context(base);
     const auto host = open_host_directory(session, instance.config(), to, options.directory, HostRole::source);
     if (!host) return session.console().report("import", host.error());
-    if (!options.accepts_lost_acls) {
+    const IndexGuard index(instance, options.accepted_risk);
+    if (!accepts_lost_acls) {
       const Result<std::set<std::string>> guarded = target_accounts_with_acls(instance, context, options.directory, to);
       if (!guarded) return report_path_error(session, "import", to, guarded.error());
       if (!guarded->empty()) return refuse_lost_acls(session, *guarded);
-      const Result<void> allowed = IndexGuard(instance, IndexRisk::none).check_import(context, options.directory, to);
+      const Result<void> allowed = index.check_import(context, options.directory, to);
       if (!allowed) return report_path_error(session, "import", to, allowed.error());
     }
     CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
@@ -430,7 +452,7 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
       return report_path_error(session, "import", to, created.error());
     }
     StoredDigests digests(instance);
-    Importer importer(instance, context, **host, digests, to);
+    Importer importer(instance, context, **host, digests, to, index);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
     TreeLocks locks(instance);
     if (!root.existing) locks.try_lock_new(context, to);
@@ -462,9 +484,9 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
       return report_path_error(session, "export", from,
                                Error{ErrorCode::invalid_operation, std::string(kControlMountReason)});
     }
-    if (!options.accepts_lost_acls) {
-      const Result<void> allowed = IndexGuard(instance, IndexRisk::none).check_export(context, from, options.directory);
-      if (!allowed) return report_path_error(session, "export", from, allowed.error());
+    const IndexGuard index(instance, options.accepted_risk);
+    if (const Result<void> allowed = index.check_export(context, from, options.directory); !allowed) {
+      return report_path_error(session, "export", from, allowed.error());
     }
     const HostRole role = is_public_directory(instance, from) ? HostRole::target : HostRole::private_target;
     const auto host = open_host_directory(session, instance.config(), from, options.directory, role);
@@ -473,7 +495,7 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
     const bool is_exposed = role == HostRole::private_target && admits_others(options.directory);
     const ScopedUmask umask(is_exposed ? kOwnerOnlyMask : 0);
     StoredDigests digests(instance);
-    Exporter exporter(instance, context, **host, digests);
+    Exporter exporter(instance, context, **host, digests, index);
     CopyCounts counts = copy_tree(session, context, exporter, {Path(from), Path(), *info, *info},
                                   {"export", "exporting", options.jobs.value_or(kDefaultCopyJobs)});
     if (const Result<void> flushed = stop_requested() ? Result<void>() : (*host)->flush(); !flushed) {

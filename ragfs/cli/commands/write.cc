@@ -188,10 +188,10 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
                                RAGFS_RETURN_IF_ERROR(mount);
                                return check_writable_path(instance.fs(), session.context(), path, options);
                              }};
+    const IndexGuard index(instance, options.accepted_risk);
     if (!options.text) {
       const std::string source = options.from_file.empty() ? "/dev/stdin" : options.from_file;
-      const Result<void> allowed =
-          IndexGuard(instance, options.accepted_risk).check_import(session.context(), source, path);
+      const Result<void> allowed = index.check_import(session.context(), source, path);
       if (!allowed) return report_path_error(session, "write", path, allowed.error());
     }
     WriteInput input;
@@ -200,6 +200,10 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
     }
     const StopSignals signals;  // only now, because the wait for standard input leaves nothing to clean up
     const Context context = session.context();  // the timeout excludes the wait for standard input
+    if (!options.append && !options.create_new) {
+      const Result<void> allowed = index.check_replacement(context, path, options.offset.value_or(0));
+      if (!allowed) return report_path_error(session, "write", path, allowed.error());
+    }
     const auto result = write_with_options(instance.fs(), context, path, input, options);
     if (!result) return report_path_error(session, "write", path, result.error());
     if (console.json()) {

@@ -32,7 +32,7 @@ void add_root_options(CLI::App& app, GlobalOptions& options) {
 void add_risk_flag(CLI::App& command, IndexRisk risk, IndexRisk& accepted) {
   const auto accept = [risk, &accepted] { accepted = std::max(accepted, risk); };
   if (risk == IndexRisk::stale) {
-    command.add_flag_callback("--accept-stale-index", accept, "confirm that OpenViking's search keeps removed files");
+    command.add_flag_callback("--accept-stale-index", accept, "confirm that OpenViking's search keeps the old content");
   } else {
     command.add_flag_callback("--accept-lost-acls", accept, "confirm that OpenViking's access rules must be set again");
   }
@@ -54,8 +54,8 @@ void add_transfer_commands(Session& session, const TopLevelCommandAdder& add_com
   out->add_option("PATH", options->path, "directory in the tree")->required();
   out->add_option("DIR", options->directory, "local directory, created if missing")->required();
   for (CLI::App* command : {in, out}) {
-    command->add_flag("--accept-lost-acls", options->accepts_lost_acls,
-                      "confirm that OpenViking's access rules must be set again");
+    add_risk_flag(*command, IndexRisk::stale, options->accepted_risk);
+    add_risk_flag(*command, IndexRisk::lost_acls, options->accepted_risk);
     command->add_option("-j,--jobs", options->jobs, "number of threads, 1 to 64 (default: up to 8, by backend)")
         ->type_name("N")
         ->check(CLI::Range(1, 64).description(""));

@@ -33,6 +33,7 @@ class HostDirectory {
 
   // Whether `path` is one of Options::reserved_files.
   bool is_reserved(PathView path) const;
+  std::string host_path(PathView path) const;
   // Omits temporary files. Symlinks are FileKind::other.
   Result<std::vector<FileInfo>> list(PathView dir) const;
   // The result keeps the file open and must not outlive this object. Its reads fail with io once the file has changed.
@@ -51,7 +52,6 @@ class HostDirectory {
   Result<void> flush() const;
 
  private:
-  std::string host_path(PathView path) const;
   std::unexpected<Error> failure(int64_t negated_errno, PathView path) const;
   Result<OwnedFd> open(PathView path, int flags) const;
 

@@ -10,9 +10,12 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
+#include "ragfs/backend.h"
+#include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -43,7 +46,7 @@ struct VikingPlace {
 };
 
 // `lock` is the lock that the change takes, so that the search for the storage needs no request of its own.
-Result<std::optional<VikingPlace>> viking_place_of(Instance& instance, const Context& ctx, PathLockRequest lock) {
+Result<std::optional<VikingPlace>> viking_place_of(const Instance& instance, const Context& ctx, PathLockRequest lock) {
   const PathView path = lock.path;
   const PathView local = PathView::from_normal(kOpenVikingMountPath);
   OpenVikingLocks* const foreign = instance.openviking_locks();
@@ -83,14 +86,19 @@ bool hides_account_file(const Error& error) {
   return is_absence(error.code) || error.code == ErrorCode::invalid_path || error.code == ErrorCode::permission_denied;
 }
 
-// OpenViking writes the abstract of `resources` when it creates an account. An ov.conf needs no such proof.
+bool is_indexed_scope(std::string_view scope) { return scope == "resources" || scope == "user" || scope == "agent"; }
+
+// OpenViking writes this file when it creates an account.
+constexpr std::string_view kAccountSign = "resources/.abstract.md";
+
+// An ov.conf proves that the storage is OpenViking's, so the sign of an account is then not needed.
 Result<bool> is_indexed(const Context& ctx, const VikingPlace& place, bool is_ov_conf) {
   const std::string_view scope = place.name_at(2);
-  if (!scope.empty() && scope != "resources" && scope != "user" && scope != "agent") return false;
+  if (!scope.empty() && !is_indexed_scope(scope)) return false;
   if (!scope.empty() && is_ov_conf) return true;
   RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> accounts, accounts_at(ctx, place));
   for (const std::string& account : accounts) {
-    const Result<Path> sign = place.file_of(account, "resources/.abstract.md");
+    const Result<Path> sign = place.file_of(account, kAccountSign);
     const Result<FileInfo> found = sign ? place.files->stat(ctx, *sign) : std::unexpected(sign.error());
     if (found) return true;
     if (!hides_account_file(found.error())) return std::unexpected(found.error());
@@ -123,43 +131,88 @@ Result<bool> loses_acls(const Context& ctx, const std::optional<VikingPlace>& so
   return has_acls(ctx, target);
 }
 
-// Whether the search for storages applies to `path`, and must look at more than its ancestors.
-bool may_contain_storage(Instance& instance, PathView path, const std::optional<VikingPlace>& place) {
-  if (place && std::ranges::count(kVikingScopes, place->name_at(2)) > 0) return false;
-  return instance.openviking_locks() != nullptr && instance.openviking_locks()->is_searched(path);
-}
-
-// Whether a storage with indexed files lies below `dir`.
-Result<bool> has_index_below(Instance& instance, const Context& ctx, PathView dir) {
-  MountTable& files = instance.table();
-  if (const std::optional<FileInfo> known = files.try_stat(ctx, dir); known && !known->is_dir()) return false;
-  const GlobOptions options{
-      .show_hidden = true, .page_size = {}, .level_limit = {}, .token = {}, .on_unreadable = [](PathView) {}};
-  const Result<GlobPage> guards = files.glob(ctx, dir, fmt::format("**/{}", kStorageGuardName), options);
-  if (!guards && hides_account_file(guards.error())) return false;  // the removal reports it
-  RAGFS_RETURN_IF_ERROR(guards);
-  for (const GlobEntry& guard : guards->entries) {
-    const PathView root = PathView::from_normal(guard.path).parent();
-    RAGFS_ASSIGN_OR_RETURN(const auto place, viking_place_of(instance, ctx, {root, PathLockKind::subtree}));
-    if (!place) continue;
-    RAGFS_ASSIGN_OR_RETURN(const bool is_found, is_indexed(ctx, *place, /*is_ov_conf=*/false));
-    if (is_found) return true;
-  }
-  return false;
-}
-
 // Like viking_place_of() for the source of a move, which may be a whole storage.
-Result<std::optional<VikingPlace>> place_of_moved(Instance& instance, const Context& ctx, PathView path) {
+Result<std::optional<VikingPlace>> place_of_moved(const Instance& instance, const Context& ctx, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(std::optional<VikingPlace> place, viking_place_of(instance, ctx, {path, PathLockKind::exact}));
-  if (!may_contain_storage(instance, path, place)) return place;
+  if (place && std::ranges::count(kVikingScopes, place->name_at(2)) > 0) return place;
+  if (instance.openviking_locks() == nullptr || !instance.openviking_locks()->is_searched(path)) return place;
   const Result<FileInfo> info = instance.table().stat(ctx, path);  // the move reports an error
   if (!info || !info->is_dir()) return place;
   return viking_place_of(instance, ctx, {path, PathLockKind::subtree});
 }
 
+// A file that is about to be written, in a scope that OpenViking indexes.
+struct IndexedTarget {
+  PathView path;
+  VikingPlace place;
+};
+
+// Returns the path with which OpenViking knows the file that a write to `path` changes, because a write follows
+// symlinks. The write itself reports a path that cannot be resolved. FileSystem::resolve() is not used, because the
+// mount's statistics would then show a second call for each write.
+Path real_target_of(const Instance& instance, PathView path) {
+  const Result<Mount> mount = instance.table().mount_of(path);
+  for (const MountedBackend& mounted : instance.backends()) {
+    const LocalRoot* const local = mounted.backend->services().local_root;
+    if (!mount || mounted.path != mount->path.text() || local == nullptr) continue;
+    const auto real_on_host = [&](PathView inner) {
+      std::error_code error;
+      const std::string real = std::filesystem::canonical(local->path() + std::string(inner.text()), error);
+      return error ? std::nullopt : std::optional(Path::parse(real).value_or(Path()));
+    };
+    const std::optional<Path> file = real_on_host(path.relative_to(mount->path));
+    const std::optional<Path> root = file ? real_on_host(PathView()) : std::nullopt;
+    if (!root || !file->view().is_within(*root)) break;
+    return Path::concat(mount->path, file->view().relative_to(*root)).value_or(Path(path));
+  }
+  return Path(path);
+}
+
+Result<std::vector<IndexedTarget>> targets_in_indexed_scopes(const Instance& instance, const Context& ctx,
+                                                             std::span<const PathView> paths) {
+  std::vector<Path> real_paths;
+  for (const PathView path : paths) real_paths.push_back(real_target_of(instance, path));
+  std::vector<PathLockRequest> locks;
+  for (const Path& path : real_paths) locks.push_back({path, PathLockKind::exact});
+  // One search for all paths replaces a round of requests for each of their directories.
+  std::vector<std::vector<ForeignTree>> storages;
+  if (instance.openviking_locks() != nullptr && locks.size() > 1) {
+    RAGFS_ASSIGN_OR_RETURN(storages, instance.openviking_locks()->find(ctx, locks));
+  }
+  std::vector<IndexedTarget> targets;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!storages.empty() && storages[i].empty()) continue;
+    RAGFS_ASSIGN_OR_RETURN(std::optional<VikingPlace> place, viking_place_of(instance, ctx, locks[i]));
+    if (place && is_indexed_scope(place->name_at(2))) targets.push_back({paths[i], *std::move(place)});
+  }
+  return targets;
+}
+
+// `info` is the result of a stat. After most errors, the file may exist and have any size.
+bool may_lose_bytes(const Result<FileInfo>& info, uint64_t first_byte) {
+  if (info) return !info->is_dir() && info->size > first_byte;
+  return !is_absence(info.error().code) && info.error().code != ErrorCode::invalid_path;
+}
+
 // The account's settings may be outside the caller's root.
 Context unconfined_context(const Context& caller) {
   return {.deadline = caller.deadline, .cancellation = caller.cancellation, .bypass = caller.bypass};
+}
+
+// is_refusal() recognizes this error, and text_for_python() relies on the option at its end.
+std::unexpected<Error> refuse_until_confirmed(IndexRisk risk, std::string_view problem, std::string_view command) {
+  return fail_client_safe(ErrorCode::invalid_operation,
+                          fmt::format("{}. Use OpenViking's own command `{}`, or confirm with {}", problem, command,
+                                      risk == IndexRisk::lost_acls ? "--accept-lost-acls" : "--accept-stale-index"),
+                          EPERM);
+}
+
+std::unexpected<Error> refuse_replacement(std::string_view file) {
+  return refuse_until_confirmed(IndexRisk::stale,
+                                fmt::format("{}: not replaced. OpenViking's search would still return the old content, "
+                                            "because only OpenViking updates its index",
+                                            file),
+                                "ov write");
 }
 
 std::unexpected<Error> refuse_risk(IndexRisk risk, std::string_view source, std::string_view command) {
@@ -168,11 +221,7 @@ std::unexpected<Error> refuse_risk(IndexRisk risk, std::string_view source, std:
       is_exposed ? "OpenViking keeps its access rules (ACLs) in its vector index, so other users could read the files "
                    "under their new name"
                  : "OpenViking's search would still return these files, because only OpenViking updates its index";
-  return fail_client_safe(
-      ErrorCode::invalid_operation,
-      fmt::format("{}: nothing was changed. {}. Use OpenViking's own command `{}`, or confirm with {}", source, reason,
-                  command, is_exposed ? "--accept-lost-acls" : "--accept-stale-index"),
-      EPERM);
+  return refuse_until_confirmed(risk, fmt::format("{}: nothing was changed. {}", source, reason), command);
 }
 
 }  // namespace
@@ -205,6 +254,27 @@ bool enables_acls(std::string_view settings) {
 
 Result<void> IndexGuard::check_removal(const Context& ctx, PathView path, bool recursive) const {
   return check(ctx, recursive ? Change::tree_removal : Change::removal, path, std::nullopt);
+}
+
+Result<void> IndexGuard::check_replacement(const Context& ctx, PathView path, uint64_t first_byte) const {
+  return check_files(ctx, {&path, 1}, first_byte);
+}
+
+Result<void> IndexGuard::check_replacements(const Context& ctx, std::span<const PathView> paths) const {
+  return check_files(ctx, paths, /*first_byte=*/0);
+}
+
+Result<void> IndexGuard::check_host_replacement(const std::string& file) const {
+  std::error_code error;
+  if (accepted_ != IndexRisk::none || std::filesystem::file_size(file, error) == 0 || error) return {};
+  for (auto dir = std::filesystem::canonical(file, error); dir.has_relative_path(); dir = dir.parent_path()) {
+    const std::filesystem::path account = dir.parent_path();
+    if (is_indexed_scope(dir.filename().string()) && std::filesystem::exists(account / kAccountSign, error) &&
+        std::filesystem::exists(account.parent_path() / kStorageGuardName, error)) {
+      return refuse_replacement(file);
+    }
+  }
+  return {};
 }
 
 Result<void> IndexGuard::check_move(const Context& ctx, PathView from, PathView to) const {
@@ -245,6 +315,37 @@ bool IndexGuard::is_refusal(const Error& error) {
   return error.code == ErrorCode::invalid_operation && error.sys_errno == EPERM && error.client_safe;
 }
 
+std::string IndexGuard::text_for_python(const Error& refusal) {
+  std::string message = refusal.text();
+  const size_t option = message.rfind("--");
+  std::replace(message.begin() + static_cast<ptrdiff_t>(option), message.end(), '-', '_');
+  return message.erase(option, 2).append("=True");
+}
+
+Result<void> IndexGuard::check_files(const Context& caller, std::span<const PathView> paths,
+                                     uint64_t first_byte) const {
+  if (accepted_ != IndexRisk::none) return {};
+  const Context ctx = unconfined_context(caller);
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<IndexedTarget> targets, targets_in_indexed_scopes(instance_, ctx, paths));
+  if (targets.empty()) return {};
+  std::vector<PathView> target_paths;
+  for (const IndexedTarget& target : targets) target_paths.push_back(target.path);
+  // Bypass the cache, because it may not know a file that OpenViking's own module has just written.
+  Context uncached = ctx;
+  uncached.bypass.cache = true;
+  const std::vector<Result<FileInfo>> infos = instance_.table().stat_many(uncached, target_paths);
+  // The loop ends at the first account with an index, so an account that it meets again has none.
+  std::set<std::tuple<const FileSystem*, Path, std::string_view>> accounts;
+  for (size_t i = 0; i < targets.size(); ++i) {
+    const VikingPlace& place = targets[i].place;
+    if (!may_lose_bytes(infos[i], first_byte)) continue;
+    if (!accounts.emplace(place.files, place.root, place.name_at(1)).second) continue;
+    RAGFS_ASSIGN_OR_RETURN(const bool is_known, is_indexed(ctx, place, instance_.config().is_ov_conf));
+    if (is_known) return infos[i] ? refuse_replacement(targets[i].path.text()) : std::unexpected(infos[i].error());
+  }
+  return {};
+}
+
 Result<void> IndexGuard::check(const Context& caller, Change change, PathView from, std::optional<PathView> to) const {
   if (accepted_ == IndexRisk::lost_acls || (accepted_ == IndexRisk::stale && !to)) return {};
   const Context ctx = unconfined_context(caller);
@@ -262,17 +363,16 @@ Result<void> IndexGuard::check(const Context& caller, Change change, PathView fr
   }
   RAGFS_ASSIGN_OR_RETURN(const bool is_exposed, target ? loses_acls(ctx, source, *target) : Result<bool>(false));
   const bool may_be_stale = !is_exposed && removes_source && source && accepted_ == IndexRisk::none;
-  RAGFS_ASSIGN_OR_RETURN(bool is_stale,
+  RAGFS_ASSIGN_OR_RETURN(const bool is_stale,
                          may_be_stale ? is_indexed(ctx, *source, instance_.config().is_ov_conf) : Result<bool>(false));
-  if (!is_stale && change == Change::tree_removal && may_contain_storage(instance_, from, source)) {
-    RAGFS_ASSIGN_OR_RETURN(is_stale, has_index_below(instance_, ctx, from));
-  }
-  if (!is_exposed && !is_stale) return {};
+  const Result<void> replaced = to && !is_exposed && !is_stale ? check_replacement(ctx, *to) : Result<void>();
+  if (!is_exposed && !is_stale && replaced) return {};
   Context uncached = ctx;
   uncached.bypass.cache = true;
   if (const Result<FileInfo> info = instance_.table().stat(uncached, from); !info && is_absence(info.error().code)) {
     return {};
   }
+  RAGFS_RETURN_IF_ERROR(replaced);
   const std::string_view command = !to ? "ov rm" : removes_source ? "ov mv" : "ov cp";
   return refuse_risk(is_exposed ? IndexRisk::lost_acls : IndexRisk::stale, from.text(), command);
 }

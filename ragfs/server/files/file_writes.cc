@@ -86,6 +86,11 @@ Result<WriteResult> write_body(Services& services, const Call& call, const Write
   return services.fs().write_from(context, request.path, source, flag, {.condition = condition});
 }
 
+Result<void> check_index(Services& services, const Call& call, const WriteRequest& request) {
+  if (request.append) return {};
+  return services.index_guard().check_replacement(call.context, request.path, request.offset.value_or(0));
+}
+
 // Ignores the request's conditions. An append may create the file, so it must have no `version`.
 Result<void> write_without_swap(Services& services, const Call& call, const WriteRequest& request,
                                 const VersionCondition& version) {
@@ -197,6 +202,7 @@ Result<ChangeOutcome> check_and_write(Services& services, const Call& call, cons
       return ChangeOutcome::conditions_failed;
     }
     if (!file && !request.offset) return create_if_still_absent(services, call, request);
+    RAGFS_RETURN_IF_ERROR(check_index(services, call, request));
     if (may_swap && file->content) {
       const Result<bool> swapped = services.fs().compare_and_write(call.context, request.path, file->content->view(),
                                                                    call.request.body, version);
@@ -211,6 +217,7 @@ Result<ChangeOutcome> check_and_write(Services& services, const Call& call, cons
 
 Result<Conditional> write_if(Services& services, const Call& call, const WriteRequest& request) {
   if (request.conditions.empty()) {
+    RAGFS_RETURN_IF_ERROR(check_index(services, call, request));
     RAGFS_RETURN_IF_ERROR(write_without_swap(services, call, request, VersionCondition()));
     return Conditional::applied;
   }
@@ -336,6 +343,17 @@ Result<Conditional> remove_if(Services& services, Call& call, const Path& path, 
     return check_and_remove(services, call, path, conditions, recursive, version);
   };
   return change_conditionally(services, call, path, attempt);
+}
+
+Result<void> check_context_files(Services& services, const Context& ctx, PathView directory,
+                                 const ContextFiles& files) {
+  std::vector<Path> paths;
+  for (const auto& [name, value] :
+       {std::pair(files.content_name, files.content), std::pair(kAbstractName, files.abstract),
+        std::pair(kOverviewName, files.overview)}) {
+    if (const Result<Path> path = Path::join(directory, name); path && value) paths.push_back(*path);
+  }
+  return services.index_guard().check_replacements(ctx, std::vector<PathView>(paths.begin(), paths.end()));
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {

@@ -6,6 +6,7 @@
 // Thread-safety: may be called from any thread.
 #pragma once
 
+#include "ragfs/fs/agent_context.h"
 #include "ragfs/server/dispatch/router.h"
 #include "ragfs/server/files/etag.h"
 #include "ragfs/server/services.h"
@@ -31,6 +32,9 @@ enum class Conditional : uint8_t { applied, refused };
 // permission_denied without the read scope; would_block if every compare-and-swap attempt lost to another process.
 Result<Conditional> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                               bool recursive);
+
+// IndexGuard::check_replacements() for the files that write_context() would write.
+Result<void> check_context_files(Services& services, const Context& ctx, PathView directory, const ContextFiles& files);
 
 // A write past the end of a file fills the gap with zeros. The gap is limited to the size of a request body.
 // Errors: invalid_argument; those of FileSystem::stat().
