@@ -1410,7 +1410,7 @@ components:
         hint: {type: string}
         since: {type: string, format: date-time}
         coordination: {enum: [host, redis, revalidate], description: Only for a cached mount.}
-        writes_failing: {enum: [true], description: Only for a mount that can be read but not written.}
+        writes_failing: {enum: [true], description: Only for a mount or cache disk that cannot be written.}
         pending: {type: integer, description: Only for a backup. Changed paths that are not copied yet.}
         lag_seconds: {type: number, description: Only for a backup. Age of the oldest pending change.}
         errors: {type: integer, description: Only for a backup. Failures since the start.}
