@@ -89,6 +89,19 @@ class InTreeCopier final : public Copier {
     return {};
   }
 
+  // Checks all files that a copy onto `target` would write, so that a refusal precedes the first change.
+  Result<void> check_replacements(const IndexGuard& index, PathView target) const {
+    std::vector<Path> files;
+    for (const auto& [dir, children] : listings_) {
+      const Result<Path> copy = Path::concat(target, dir.view().relative_to(root_));
+      for (const FileInfo& child : children) {
+        if (!copy || child.is_dir()) continue;
+        if (Result<Path> file = Path::join(*copy, child.name)) files.push_back(*std::move(file));
+      }
+    }
+    return index.check_replacements(context_, std::vector<PathView>(files.begin(), files.end()));
+  }
+
   Result<std::vector<FileInfo>> list_source(PathView dir) override {
     if (unreadable_.contains(Path(dir))) {
       return fail(ErrorCode::permission_denied, fmt::format("{}: skipped", dir.text()));
@@ -189,7 +202,8 @@ CopyCounts copy_file(Session& session, FileSystem& fs, const Context& context, P
           .code = report_path_error(session, "cp", path_to_blame(copied.error(), from, to), copied.error())};
 }
 
-CopyCounts copy_directory(Session& session, Instance& instance, Context context, const CopyEntry& root) {
+CopyCounts copy_directory(Session& session, Instance& instance, Context context, const CopyEntry& root,
+                          const IndexGuard& index) {
   const PathView from = root.from;
   const PathView to = root.to;
   if (to.is_within(from)) {
@@ -209,6 +223,10 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
   wait_for_killed_run(session, instance);
   TreeLocks locks(instance);
   locks.try_lock_new(context, to);
+  const bool is_new = !context.lease_ref.empty();
+  if (const Result<void> allowed = is_new ? Result<void>() : copier.check_replacements(index, to); !allowed) {
+    return {.failed = 1, .code = report_path_error(session, "cp", to, allowed.error())};
+  }
   CopyCounts counts = copy_tree(session, context, copier, root, {"cp", "copying", jobs, keeps_privacy});
   if (const Result<void> released = locks.finish(); !released) {
     counts.code = first_failure(counts.code, session.console().report("cp", released.error()));
@@ -279,13 +297,14 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
         if (info->is_dir() && !options.recursive) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
         }
-        const Result<void> allowed = IndexGuard(instance, options.accepted_risk).check_copy(context, from, to);
+        const IndexGuard index(instance, options.accepted_risk);
+        const Result<void> allowed = index.check_copy(context, from, to);
         if (!allowed) return report_path_error(session, "cp", from, allowed.error());
         // Other users cannot read a bucket or a database, whatever its modes are.
         const ScopedUmask umask(is_on_local_disk(instance, from) ? mask_of_mode(info->mode) : kOwnerOnlyMask);
-        const CopyCounts counts = info->is_dir()
-                                      ? copy_directory(session, instance, context, {Path(from), Path(to), *info, {}})
-                                      : copy_file(session, instance.fs(), context, from, to);
+        const CopyCounts counts =
+            info->is_dir() ? copy_directory(session, instance, context, {Path(from), Path(to), *info, {}}, index)
+                           : copy_file(session, instance.fs(), context, from, to);
         if (session.console().json()) {
           Json json = json_with_name("copied", from.text());
           add_name(json, "to", to.text());

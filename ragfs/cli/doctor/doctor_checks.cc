@@ -147,8 +147,10 @@ void check_disks(const Instance& instance, std::vector<Finding>& findings) {
     // The provider's warnings cover a drained disk, and one that belongs to a running server.
     const ComponentHealth health = disk_health(disk, instance.config().cache.provider);
     if (disk.is_used_elsewhere || !health.is_problem()) continue;
+    const bool is_open = disk.state == ProviderDisk::State::serving;
     findings.push_back({health.subject(), health.cause(),
-                        "mount or replace the disk, or remove it from the configuration", ExitCode::cache});
+                        is_open ? health.hint : "mount or replace the disk, or remove it from the configuration",
+                        ExitCode::cache});
   }
 }
 

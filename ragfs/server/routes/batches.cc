@@ -241,6 +241,8 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   const Path real = real_path(services, call.context, *directory);
   const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
+  const Result<void> allowed = check_context_files(services, call.context, *directory, files);
+  if (!allowed) return error_reply(allowed.error());
   const auto written = write_context(services.fs(), call.context, *directory, files);
   if (!written) return error_reply(written.error());
   Json items = Json::array();

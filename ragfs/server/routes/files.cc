@@ -489,6 +489,8 @@ HttpResponse truncate(Services& services, Call& call) {
   if (!*size) return error_reply({ErrorCode::invalid_argument, "size is missing"});
   const auto lock = services.handles.lock_file(real_path(services, call.context, *path), call.context.deadline);
   if (!lock) return error_reply(lock.error());
+  const auto allowed = services.index_guard().check_replacement(call.context, *path, static_cast<uint64_t>(**size));
+  if (!allowed) return error_reply(allowed.error());
   const auto memory = reserve_for_change(services, call.context, *path, static_cast<uint64_t>(**size), 0);
   if (!memory) return error_reply(memory.error());
   const auto done = services.fs().truncate(call.context, *path, static_cast<uint64_t>(**size));

@@ -85,6 +85,7 @@ Result<void> open_file(Services& services, const Context& context, const Path& p
 
   const bool truncates = (flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0;
   if (!truncates) return {};
+  RAGFS_RETURN_IF_ERROR(services.index_guard().check_replacement(context, path));
   const auto memory = reserve_for_change(services, context, path, 0, 0);
   RAGFS_RETURN_IF_ERROR(memory);
   RAGFS_RETURN_IF_ERROR(fs.truncate(context, path, 0));
@@ -196,6 +197,12 @@ HttpResponse read_handle(Services& services, Call& call) {
   return response;
 }
 
+// A handle that has begun with an empty file may overwrite its own data, as a program does with the header of a file.
+Result<void> check_handle_index(Services& services, const Context& ctx, const HandleInfo& handle, uint64_t first_byte) {
+  if ((handle.flags & (kOpenExclusive | kOpenTruncate)) != 0) return {};
+  return services.index_guard().check_replacement(ctx, handle.path, first_byte);
+}
+
 HttpResponse write_handle(Services& services, Call& call) {
   const auto offset = integer_parameter(call, "offset", 0, INT64_MAX);
   if (!offset) return error_reply(offset.error());
@@ -208,7 +215,8 @@ HttpResponse write_handle(Services& services, Call& call) {
     return error_reply({ErrorCode::invalid_argument, "offset is not allowed on a handle in append mode"});
   }
   if (!append) {
-    const auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
+    auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
+    if (allowed) allowed = check_handle_index(services, call.context, use->info, write_offset);
     if (!allowed) return error_reply(allowed.error());
   }
   const auto memory = reserve_for_change(services, call.context, use->info.path,
@@ -284,6 +292,8 @@ HttpResponse truncate_handle(Services& services, Call& call) {
   const auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
+  const auto allowed = check_handle_index(services, call.context, use->info, static_cast<uint64_t>(**size));
+  if (!allowed) return error_reply(allowed.error());
   const auto memory = reserve_for_change(services, call.context, use->info.path, static_cast<uint64_t>(**size), 0);
   if (!memory) return error_reply(memory.error());
   const auto done = services.fs().truncate(call.context, use->info.path, static_cast<uint64_t>(**size));
