@@ -253,19 +253,18 @@ class BoundTree {
     return bytes_object(blocking(name, [&] { return fs().version(context(), path); }));
   }
 
-  // With `is_checked`, this and entries_below() ask the storage wherever a read of a file would.
-  py::object info(const py::str& name, bool is_checked) {
+  // With `is_checked`, this asks the storage wherever a read of the file would, and with `is_uncached` everywhere.
+  py::object info(const py::str& name, bool is_checked, bool is_uncached) {
     const Path path = tree_path_of(name);
-    Context ctx = context();
-    if (is_checked && checks_content_at(path)) ctx.bypass.cache = true;
+    const Context ctx = context(is_uncached || (is_checked && instance_->checks_content(path)));
     if (const std::optional<FileInfo> hit = fs().try_stat(ctx, path)) return fsspec_info(path.text(), *hit);
     return fsspec_info(path.text(), blocking(name, [&] { return fs().stat(ctx, path); }));
   }
 
-  py::list entries(const py::str& name) {
+  py::list entries(const py::str& name, bool is_uncached) {
     const Path path = tree_path_of(name);
     const std::vector<FileInfo> found =
-        blocking(name, [&] { return fs().read_dir(context(), path, {.prefetch_abstracts = false}); });
+        blocking(name, [&] { return fs().read_dir(context(is_uncached), path, {.prefetch_abstracts = false}); });
     const std::string prefix = path.view().is_root() ? "/" : path.text() + "/";
     const CollectorPause pause;
     py::list out;
@@ -273,10 +272,10 @@ class BoundTree {
     return out;
   }
 
-  py::list entries_below(const py::str& name, std::optional<uint64_t> levels, bool is_checked) {
+  // Asks the storage wherever a read of one of the files would, and with `is_uncached` everywhere.
+  py::list entries_below(const py::str& name, std::optional<uint64_t> levels, bool is_uncached) {
     const Path path = tree_path_of(name);
-    Context ctx = context();
-    if (is_checked && checks_content_at(path)) ctx.bypass.cache = true;
+    const Context ctx = context(is_uncached || checks_content_at(path));
     TreeOptions options;
     options.show_hidden = true;
     options.level_limit = levels;
@@ -313,22 +312,26 @@ class BoundTree {
     raise_first(without_gil([&] { return write_many_with_parents(fs(), context(), items); }), names);
   }
 
-  // If `version` is not empty, this and write_from() replace only that version of the file, and else raise ESTALE.
-  void write(const py::str& name, const py::buffer& data, bool must_be_new, const std::string& version,
-             uint32_t mode_mask) {
+  // With a `version`, this and write_from() replace only that version of the file, and else raise ESTALE.
+  // Both return the new version.
+  py::object write(const py::str& name, const py::buffer& data, bool must_be_new,
+                   const std::optional<std::string>& version, uint32_t mode_mask) {
     const WriteData bytes(data);
-    creating(name, [&](const Context& ctx, PathView path) {
+    const WriteResult written = creating(name, [&](const Context& ctx, PathView path) {
       return fs().write(ctx, path, bytes.view(), 0, must_be_new ? WriteFlag::create_new : WriteFlag::create,
-                        write_options(path, version, mode_mask));
+                        write_options(path, must_be_new, version, mode_mask));
     });
+    return bytes_object(written.meta.version);
   }
 
-  void write_from(const py::str& name, int fd, bool must_be_new, const std::string& version, uint32_t mode_mask) {
+  py::object write_from(const py::str& name, int fd, bool must_be_new, const std::optional<std::string>& version,
+                        uint32_t mode_mask) {
     const DataSource source = value_or_os_error(source_of_descriptor(fd), name);
-    creating(name, [&](const Context& ctx, PathView path) {
+    const WriteResult written = creating(name, [&](const Context& ctx, PathView path) {
       return fs().write_from(ctx, path, source, must_be_new ? WriteFlag::create_new : WriteFlag::create,
-                             write_options(path, version, mode_mask));
+                             write_options(path, must_be_new, version, mode_mask));
     });
+    return bytes_object(written.meta.version);
   }
 
   void append(const py::str& name, const py::buffer& data) {
@@ -436,14 +439,16 @@ class BoundTree {
   FileSystem& fs() { return instance_->fs(); }
   IndexGuard guard(uint8_t accepted_risk) { return {*instance_, static_cast<IndexRisk>(accepted_risk)}; }
 
-  WriteOptions write_options(PathView path, const std::string& version, uint32_t mode_mask) const {
+  WriteOptions write_options(PathView path, bool must_be_new, const std::optional<std::string>& version,
+                             uint32_t mode_mask) const {
     WriteOptions options{.mode_mask = mode_mask};
-    // If the next read asks the storage anyway, caching the file would not save it a request.
-    options.may_estimate_time = instance_->checks_content(path);
-    if (version.empty()) return options;
+    // If the next read asks the storage anyway, caching the file would not save it a request. But the caller of a
+    // conditional write may pass the new version to its next one, so that version must be exact.
+    options.may_estimate_time = instance_->checks_content(path) && !must_be_new && !version;
+    if (!version) return options;
     const Result<Mount> mount = instance_->table().mount_of(path);
     if (mount && mount->file_system->traits().guarantees.checks_file_conditions()) {
-      options.condition = VersionCondition::equals(version);
+      options.condition = VersionCondition::equals(*version);
     }
     return options;
   }
@@ -454,10 +459,10 @@ class BoundTree {
     return instance_->checks_content(path) || std::ranges::any_of(instance_->table().mounts_below(path), checks);
   }
 
-  Context context() const {
+  Context context(bool is_uncached = false) const {
     Context ctx;
     if (timeout_ms_ > 0) ctx.deadline = Deadline::in_ms(timeout_ms_);
-    ctx.bypass.cache = bypass_cache_;
+    ctx.bypass.cache = bypass_cache_ || is_uncached;
     return ctx;
   }
 
@@ -468,10 +473,11 @@ class BoundTree {
   }
 
   template <typename Create>
-  void creating(const py::str& name, const Create& create) {
+  typename std::invoke_result_t<Create, const Context&, PathView>::value_type creating(const py::str& name,
+                                                                                       const Create& create) {
     const Path path = tree_path_of(name);
     const Context ctx = context();
-    blocking(name, [&] { return with_parents(fs(), ctx, path, [&] { return create(ctx, path); }); });
+    return blocking(name, [&] { return with_parents(fs(), ctx, path, [&] { return create(ctx, path); }); });
   }
 
   // Raises the first error of a batch.
@@ -538,14 +544,14 @@ void bind_tree(py::module_& module) {
       .def("read_start", &BoundTree::read_start, arg("path"), arg("size"))
       .def("read_part", &BoundTree::read_part, arg("path"), arg("state"), arg("offset"), arg("size"))
       .def("version", &BoundTree::version, arg("path"))
-      .def("info", &BoundTree::info, arg("path"), arg("is_checked") = false)
-      .def("entries", &BoundTree::entries, arg("path"))
-      .def("entries_below", &BoundTree::entries_below, arg("path"), arg("levels"), arg("is_checked"))
+      .def("info", &BoundTree::info, arg("path"), arg("is_checked") = false, arg("is_uncached") = false)
+      .def("entries", &BoundTree::entries, arg("path"), arg("is_uncached"))
+      .def("entries_below", &BoundTree::entries_below, arg("path"), arg("levels"), arg("is_uncached"))
       .def("streams_writes", &BoundTree::streams_writes, arg("path"))
-      .def("write", &BoundTree::write, arg("path"), arg("data"), arg("must_be_new"), arg("version") = py::bytes(),
+      .def("write", &BoundTree::write, arg("path"), arg("data"), arg("must_be_new"), arg("version") = py::none(),
            arg("mode_mask") = 0)
       .def("write_from", &BoundTree::write_from, arg("path"), arg("fd"), arg("must_be_new"),
-           arg("version") = py::bytes(), arg("mode_mask") = 0)
+           arg("version") = py::none(), arg("mode_mask") = 0)
       .def("append", &BoundTree::append, arg("path"), arg("data"))
       .def("touch", &BoundTree::touch, arg("path"))
       .def("mkdir", &BoundTree::mkdir, arg("path"), arg("with_parents"), arg("mode") = kDefaultDirMode)

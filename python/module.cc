@@ -12,6 +12,7 @@
 #include "openviking/client/options.h"
 #include "python/bind.h"
 #include "python/bind_borrowing.h"
+#include "python/bind_position.h"
 #include "python/bind_tree.h"
 
 namespace ragfs::python {
@@ -94,6 +95,7 @@ PYBIND11_MODULE(_native, module) {
   rp::bind_borrowing(module, type);
   rp::bind_snapshots(module, type);
   rp::bind_tree(module);
+  rp::bind_position(module);
   module.def("reopen_tracing_file",
              [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   py::module_::import("atexit").attr("register")(py::cpp_function(&rp::prepare_clients_for_exit));

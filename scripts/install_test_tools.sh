@@ -73,15 +73,20 @@ install_venv() { install_from_pypi build/venv '^[^#]'; }
 install_old_engines() { install_from_pypi build/old-engines '^[^#]' tests/plugins/old_engines.txt; }
 install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
 
-# The tests put build/fsspec/oldest on PYTHONPATH to run with the oldest fsspec that the wheel allows.
-install_fsspec() {
-  install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt
-  local folder=build/fsspec/oldest version
-  version=$(grep -oP 'fsspec>=\K[0-9.]+' pyproject.toml)
-  [[ -d $folder/fsspec-$version.dist-info ]] && return
+# install_other_version FOLDER PACKAGE VERSION
+# The tests put build/fsspec/FOLDER on PYTHONPATH to run with that version.
+install_other_version() {
+  local folder=build/fsspec/$1
+  [[ -d $folder/$2-$3.dist-info ]] && return
   rm -rf "$folder"
   build/fsspec/bin/python3 -I -m pip install --quiet --disable-pip-version-check --no-compile --no-deps \
-    --target "$folder" "fsspec==$version"
+    --target "$folder" "$2==$3"
+}
+
+install_fsspec() {
+  install_from_pypi build/fsspec '^[^#]' tests/python_files/requirements.txt
+  install_other_version oldest fsspec "$(grep -oP 'fsspec>=\K[0-9.]+' pyproject.toml)"
+  install_other_version old-duckdb duckdb 1.4.5 # it releases the GIL between a seek and its read
 }
 
 # Delete the folder to get a newer release.

@@ -38,39 +38,44 @@ def as_list(paths: Any) -> list[str]:
     return [stringify_path(path) for path in (paths if is_list(paths) else [paths])]
 
 
-def checked(fs: AbstractFileSystem) -> AbstractFileSystem:
-    """Returns `fs` without its cached metadata. The local file system has none."""
-    return fs._checked() if hasattr(fs, "_checked") else fs
-
-
 def pattern_of(fs: AbstractFileSystem, path: str, is_removed: bool = False) -> str | None:
-    return _names.pattern_in(fs._strip_protocol(path), lambda start: checked(fs).exists(start), is_removed)
+    return _names.pattern_in(fs._strip_protocol(path), fs.exists, is_removed)
 
 
 def expand(
     fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None, is_removed: bool = False
 ) -> list[str]:
-    """Returns the sorted paths that `paths` name. A missing name is included, so that its use reports it."""
-    return list(_types_of(fs, paths, recursive, maxdepth, is_removed))
+    """Returns the sorted paths that `paths` name.
+
+    A missing name is included, so that its use reports it. As in fsspec, a recursive read or copy skips it instead.
+    """
+    return list(types_of(fs, paths, recursive, maxdepth, is_removed))
 
 
-def _types_of(
+def types_of(
     fs: AbstractFileSystem, paths: Names, recursive: bool, maxdepth: int | None, is_removed: bool
 ) -> dict[str, str | None]:
     """Like expand(), with the type of each path that a listing has shown."""
     if maxdepth is not None and maxdepth < 1:
         raise ValueError("maxdepth must be at least 1")
     found: dict[str, dict[str, Any]] = {}
+    searches: list[tuple[str, int | None]] = []
     for path in map(fs._strip_protocol, as_list(paths)):
-        tops: dict[str, dict[str, Any]] = {path: {}}
-        depth = maxdepth
         if pattern := pattern_of(fs, path, is_removed):
-            # The pattern's own level counts towards the depth.
-            tops, depth = fs.glob(pattern, maxdepth=maxdepth, detail=True), None if maxdepth is None else maxdepth - 1
-        found.update(tops)
-        if recursive and depth != 0:
-            for top in tops:
-                found.update(fs.find(top, maxdepth=depth, withdirs=True, detail=True))
+            matches = fs.glob(pattern, maxdepth=maxdepth, detail=True)
+            found.update(matches)
+            depth = None if maxdepth is None else maxdepth - 1  # the pattern's own level counts towards the depth
+            searches += [(top, depth) for top, info in matches.items() if info["type"] == "directory"]
+            continue
+        if is_removed or not recursive:
+            found.setdefault(path, {})
+        searches.append((path, maxdepth))
+
+    def search(task: tuple[str, int | None]) -> Any:
+        return fs.find(task[0], maxdepth=task[1], withdirs=True, detail=True)
+
+    for below in concurrently(search, [task for task in searches if recursive and task[1] != 0]):
+        found.update(below)
     if not found and as_list(paths):
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), as_list(paths)[0])
     return {path: found[path].get("type") for path in sorted(found)}
@@ -89,8 +94,7 @@ def pairs(
     given, targets = as_list(source), [target_fs._strip_protocol(path) for path in as_list(target)]
     if is_list(source) and is_list(target):
         return list(zip(map(source_fs._strip_protocol, given), targets, strict=True))
-    source_fs = checked(source_fs)
-    types = _types_of(source_fs, source, recursive, maxdepth, is_removed)
+    types = types_of(source_fs, source, recursive, maxdepth, is_removed)
     sources = list(types)
     if not is_list(source) and (not recursive or maxdepth is not None):
         sources = [path for path in sources if types[path] != "directory"]
@@ -119,7 +123,7 @@ def omitted_directories(copies: list[tuple[str, str]], top: str) -> list[tuple[s
 
 
 def is_directory_target(fs: AbstractFileSystem, target: str) -> bool:
-    return target.endswith("/") or bool(checked(fs).isdir(target))
+    return target.endswith("/") or bool(fs.isdir(target))
 
 
 def are_independent(copies: list[tuple[str, str]], same_file_system: bool) -> bool:

@@ -1,5 +1,7 @@
 """The copies and moves within the tree of a RagfsFileSystem. A move is a rename, except between two mounts.
 
+They take effect at once, also in a transaction, as on a local disk. But a transaction that fails must keep the old
+content of each file, so it defers a copy onto a file, and refuses a move onto one.
 Thread safety: no shared state.
 """
 
@@ -13,7 +15,8 @@ from typing import TYPE_CHECKING
 
 from ragfs_fsspec import _bulk, _names, _privacy
 from ragfs_fsspec._bulk import Name, Names
-from ragfs_fsspec._files import BLOCK_BYTES, MAX_READ_BYTES, Reader, Writer
+from ragfs_fsspec._files import Writer
+from ragfs_fsspec._readers import BLOCK_BYTES, MAX_READ_BYTES, Reader
 
 if TYPE_CHECKING:
     from ragfs_fsspec._file_system import RagfsFileSystem
@@ -22,17 +25,27 @@ if TYPE_CHECKING:
 def copy_one(fs: "RagfsFileSystem", source: str, target: str, ignored: Set[str] | None = None) -> None:
     """Copies a file, or a directory without its entries. `ignored` is that of _privacy.mask_for_copy()."""
     mask = _privacy.mask_for_copy(fs._tree, source, target, ignored)
+    is_deferred = _replaces_in_transaction(fs, target)
     try:
-        if mask and mask != _privacy.mask_of_native_copy(fs._tree, source, target):
-            with Reader(fs, fs._tree, source, BLOCK_BYTES) as old, Writer(fs, fs._tree, target, "wb", True) as new:
+        if is_deferred or (mask and mask != _privacy.mask_of_native_copy(fs._tree, source, target)):
+            with (
+                Reader(fs, fs._tree, source, BLOCK_BYTES) as old,
+                Writer(fs, fs._tree, target, "wb", autocommit=not is_deferred) as new,
+            ):
                 new.mode_mask = mask
                 shutil.copyfileobj(old, new, MAX_READ_BYTES)
+            if is_deferred:
+                fs.transaction.defer(new)
         else:
             fs._tree.copy(source, target)
     except IsADirectoryError:
-        if not fs._checked().isdir(source):
+        if not fs.isdir(source):
             raise OSError(errno.EISDIR, os.strerror(errno.EISDIR), target) from None
         make_directory(fs, target, mask)
+
+
+def _replaces_in_transaction(fs: "RagfsFileSystem", target: str) -> bool:
+    return bool(fs._intrans) and (target in fs.transaction.paths or fs.isfile(target))
 
 
 def check_put(fs: "RagfsFileSystem", lpath: Name, rpath: Name) -> None:
@@ -54,10 +67,10 @@ def move(fs: "RagfsFileSystem", path1: Names, path2: Names, recursive: bool, max
     is_one_name = not (has_list or _bulk.pattern_of(fs, sources[0], True))
     if is_one_name and maxdepth is None:
         source, target = fs._strip_protocol(sources[0]), fs._strip_protocol(targets[0])
-        is_contents = _names.means_contents(sources[0]) and fs._checked().isdir(source)
+        is_contents = _names.means_contents(sources[0]) and fs.isdir(source)
         if not is_contents and source != target and _bulk.is_directory_target(fs, targets[0]):
             target = posixpath.join(target, posixpath.basename(source))
-        if not is_contents or not fs._checked().exists(target):
+        if not is_contents or not fs.exists(target):
             _check(fs, source, target)
             _move_one(fs, source, target)
             return
@@ -70,12 +83,15 @@ def move(fs: "RagfsFileSystem", path1: Names, path2: Names, recursive: bool, max
 def _check(fs: "RagfsFileSystem", source: str, target: str) -> None:
     if source in _names.ancestors(target):
         raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
+    if source != target and _replaces_in_transaction(fs, target):
+        message = "a transaction cannot undo a move onto a file; copy the file, or move it after the transaction"
+        raise OSError(errno.ENOTSUP, message, source, None, target)
     fs._tree.check_index(source, target, True, fs._accepted_risk)
 
 
 def _move_one(fs: "RagfsFileSystem", source: str, target: str) -> None:
     if not fs._tree.rename(source, target):
-        names = fs._checked().find(source, withdirs=True) or [source]
+        names = fs.find(source, withdirs=True) or [source]
         if len(names) > 1:
             _move_each(fs, [(name, target + name.removeprefix(source.rstrip("/"))) for name in names])
             return

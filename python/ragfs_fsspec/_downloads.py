@@ -16,8 +16,8 @@ from fsspec.callbacks import Callback
 
 from ragfs_fsspec import _privacy
 from ragfs_fsspec._bulk import Name
-from ragfs_fsspec._files import BLOCK_BYTES, MAX_READ_BYTES, Reader
 from ragfs_fsspec._names import scheme_of
+from ragfs_fsspec._readers import BLOCK_BYTES, MAX_READ_BYTES, Reader
 
 if TYPE_CHECKING:
     from ragfs_fsspec._file_system import RagfsFileSystem

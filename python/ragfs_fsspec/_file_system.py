@@ -26,25 +26,18 @@ from fsspec.utils import stringify_path
 
 from ragfs_fsspec import _batches, _bulk, _copies, _downloads, _names, _privacy, _trees
 from ragfs_fsspec._bulk import Name, Names
-from ragfs_fsspec._files import (
-    BLOCK_BYTES,
-    MAX_READ_BYTES,
-    BlockCachedReader,
-    CompressingWriter,
-    Reader,
-    TextWriter,
-    Writer,
-    WriteTransaction,
-)
+from ragfs_fsspec._files import WRITING_MODES, CompressingWriter, TextWriter, Writer, WriteTransaction
+from ragfs_fsspec._listings import Listings
 from ragfs_fsspec._names import ancestors as _ancestors
+from ragfs_fsspec._readers import BLOCK_BYTES, MAX_READ_BYTES, BlockCachedReader, Reader, open_reader
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
 Info = dict[str, Any]
 ABSENT = (FileNotFoundError, NotADirectoryError)
-# fsspec and its users pass these to every file system. They concern the cache of listings, which this one lacks.
-IGNORED_OPTIONS = {"asynchronous", "listings_expiry_time", "loop", "max_paths", "use_listings_cache"}
+# fsspec and its users pass these to every file system. They concern an event loop and a cache that this one lacks.
+IGNORED_OPTIONS = {"asynchronous", "loop", "max_paths"}
 
 
 def os_error(number: int, path: str) -> OSError:
@@ -63,6 +56,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
     exclusive: whether only RAGFS changes the bucket or the database.
     shared: whether every call asks the storage, so that listings also show the changes of other programs at once.
     content_revalidate_ms: how long cached content of S3 or a database is served without a check; 0 by default.
+    use_listings_cache, listings_expiry_time: as in s3fs, whether and for how many seconds ls() may use the cache.
     durability: "sync" (the default), "atomic" or "none".
     timeout: the time limit of each read or change, in seconds; 0 means no limit.
     bypass_cache: read from the backend instead of the cache.
@@ -75,7 +69,6 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
     protocol = "ragfs"
     root_marker = "/"
     transaction_type = WriteTransaction
-    _is_checked = False
 
     def __init__(
         self,
@@ -99,6 +92,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         bypass_cache: bool = False,
         accept_stale_index: bool = False,
         accept_lost_acls: bool = False,
+        use_listings_cache: bool = True,
+        listings_expiry_time: float | None = None,
         **ignored: object,
     ) -> None:
         if unknown := sorted(ignored.keys() - IGNORED_OPTIONS):
@@ -108,6 +103,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         flags |= {"accept_stale_index": accept_stale_index, "accept_lost_acls": accept_lost_acls}
         _trees.check_types(content_revalidate_ms, flags, access)
         super().__init__(use_listings_cache=False)
+        self._listings = Listings(use_listings_cache, listings_expiry_time)
         self._accepted_risk = 2 if accept_lost_acls else int(bool(accept_stale_index))  # an IndexRisk of index_guard.h
         texts = ("" if value is None else str(value) for value in (root, config, cache, cache_dir, cache_size))
         options = (*texts, exclusive, content_revalidate_ms, str(durability or ""), float(timeout or 0))
@@ -145,16 +141,11 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
 
     # --- Metadata ---
 
-    def _checked(self) -> "RagfsFileSystem":
-        """Returns a view whose info() and find() ask the storage as a read does, for decisions about a change."""
-        view = object.__new__(type(self))
-        view.__dict__ = {**self.__dict__, "_is_checked": True}
-        return view
-
     def info(self, path: Name, refresh: bool = False, **_: object) -> Info:
+        """Is as current as a read, because libraries such as dask read only as many bytes as this reports."""
         if refresh:
             self.invalidate_cache(path)
-        return self._tree.info(self._strip_protocol(path), self._is_checked)
+        return self._tree.info(self._strip_protocol(path), is_checked=True, is_uncached=self._listings.has_limit)
 
     def _type_of(self, path: Name) -> str | None:
         """Unlike in fsspec's base class, a failure of the storage raises, so that it is not mistaken for absence."""
@@ -176,6 +167,17 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
 
     def size(self, path: Name) -> int:
         return int(self.info(path)["size"])
+
+    def sizes(self, paths: Sequence[Name]) -> list[int]:
+        return list(_bulk.concurrently(self.size, paths))
+
+    def du(
+        self, path: Name, total: bool = True, maxdepth: int | None = None, withdirs: bool = False, **options: object
+    ) -> int | dict[str, int]:
+        """Takes the sizes from the listing, whereas fsspec's base class would send a request for each file."""
+        found = self.find(self._strip_protocol(path), maxdepth, withdirs, detail=True, **options)
+        sizes = {name: info["size"] if info["type"] == "file" else 0 for name, info in found.items()}
+        return sum(sizes.values()) if total else sizes
 
     def modified(self, path: Name) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], timezone.utc)
@@ -212,7 +214,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         if refresh:
             self.invalidate_cache(path)
         try:
-            entries = self._tree.entries(self._strip_protocol(path))
+            entries = self._listings.entries(self._tree, self._strip_protocol(path))
         except NotADirectoryError:
             entries = [self.info(path)]
         entries.sort(key=lambda entry: entry["name"])
@@ -227,16 +229,23 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
             raise ValueError("maxdepth must be at least 1")
         if options.get("refresh"):
             self.invalidate_cache(path)
+        name = self._strip_protocol(path)
         entries: list[Info] = []
         with contextlib.suppress(*ABSENT):
             with contextlib.suppress(NotADirectoryError):
-                below = self._tree.entries_below(self._strip_protocol(path), maxdepth, self._is_checked)
-                entries = self._follow_links(below)
+                entries = self._follow_links(self._tree.entries_below(name, maxdepth, self._listings.has_limit))
             if withdirs or not entries:
-                entries.append(self.info(path))
+                entries.append(self._info_of_directory(name) if entries else self.info(name))
         entries = self._spelled_like(path, entries)
         found = {entry["name"]: entry for entry in entries if withdirs or entry["type"] != "directory"}
         return {name: found[name] for name in sorted(found)} if detail else sorted(found)
+
+    def _info_of_directory(self, name: str) -> Info:
+        """Needs no check if the cache agrees with the caller, which has just listed the directory."""
+        with contextlib.suppress(*ABSENT):
+            if (info := self._tree.info(name))["type"] == "directory":
+                return info
+        return self.info(name)
 
     def expand_path(self, path: Names, recursive: bool = False, maxdepth: int | None = None, **_: object) -> list[str]:
         return _bulk.expand(self, path, recursive, maxdepth)
@@ -272,6 +281,8 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         compress = compr[get_compression(name, compression)] if compression else None
         if kind == "a" and compress is compr["zip"]:
             raise io.UnsupportedOperation(f"{name}: a second archive would hide the first; append with zipfile instead")
+        if "+" in kind and compress:
+            raise io.UnsupportedOperation(f"{name}: a compressed file can be opened only for reading or for writing")
         autocommit = options.get("autocommit", not self._intrans)
         file = self._open(name, kind + "b", block_size, autocommit)
         text_options = {key: options[key] for key in ("encoding", "errors", "newline") if key in options}
@@ -281,7 +292,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         try:
             writer = CompressingWriter(compress, file, kind) if compress else file
             if not autocommit:
-                self.transaction.files.append(writer)
+                self.transaction.defer(writer)
             return writer if "b" in mode else TextWriter(writer, **text_options)
         except BaseException:
             file.discard()  # an unknown encoding, for example, must not empty the file
@@ -294,10 +305,10 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         if mode == "rb":
             is_size = isinstance(block_size, int) and block_size > 0  # fsspec also passes 0 and "default"
             # Only blockcache:: passes cache_type to this method.
-            kind = BlockCachedReader if "cache_type" in options else Reader
+            kind = BlockCachedReader if "cache_type" in options else open_reader
             return kind(self, self._tree, path, block_size if is_size else BLOCK_BYTES)  # type: ignore[arg-type]
-        if mode not in ("wb", "ab", "xb"):
-            raise io.UnsupportedOperation(f"{path}: the mode must be r, w, a or x, optionally with b or t")
+        if mode not in WRITING_MODES:
+            raise io.UnsupportedOperation(f"{path}: the mode must be r, w, a or x, optionally with +, and with b or t")
         return Writer(self, self._tree, path, mode, autocommit)
 
     def cat_file(self, path: Name, start: int | None = None, end: int | None = None, **_: object) -> bytes:
@@ -384,7 +395,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         self._tree.mkdir(name, create_parents)
 
     def makedirs(self, path: Name, exist_ok: bool = False) -> None:
-        # The lookup comes first because it takes no lock, and the cache usually answers it.
+        # The lookup comes first because it takes no lock.
         if exist_ok and self.isdir(path):
             return
         try:
@@ -394,7 +405,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
                 raise
 
     def rmdir(self, path: Name) -> None:
-        info = self._checked().info(path)
+        info = self.info(path)
         if info["type"] != "directory":
             raise os_error(errno.ENOTDIR, info["name"])
         self._tree.remove(info["name"], False, self._accepted_risk)
@@ -404,30 +415,44 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         self._tree.remove(self._strip_protocol(path), False, self._accepted_risk)
 
     def rm(self, path: Names, recursive: bool = False, maxdepth: int | None = None) -> None:
-        """A missing name raises FileNotFoundError, but only after the other names have been removed."""
+        """A missing name raises FileNotFoundError, but only after the other names have been removed.
+
+        With `maxdepth`, the deeper files stay, and so do the directories above them.
+        """
         self._refuse_empty_name(path)
         if recursive and maxdepth is None:
             names = set(_bulk.expand(self, path, False, None, is_removed=True))
             outermost = sorted(name for name in names if names.isdisjoint(_ancestors(name)))
             self._remove_trees(outermost)
             return
-        names = set(_bulk.expand(self, path, recursive, maxdepth, is_removed=True))
+        types = _bulk.types_of(self, path, recursive, maxdepth, is_removed=True)
+        names = set(types)
         directories = names.intersection(ancestor for name in names for ancestor in _ancestors(name))
+        if recursive:
+            directories.update(name for name in names if types[name] == "directory")
+            # A search follows a symlink at its start, but a removal takes only the link.
+            links = {name for name in directories if self._is_link(name)}
+            names = {name for name in names if links.isdisjoint(_ancestors(name))}
+            directories = (directories & names) - links
         # A refusal says that nothing was changed, so it must precede the first removal.
         self._tree.check_removals(sorted(names - {"/"}), False, self._accepted_risk)
         missing = _batches.remove(self._tree, names - directories, self._accepted_risk)
-        self._remove_emptied(directories)
+        self._remove_emptied(directories, may_keep_entries=recursive)
         if missing:
             raise missing[0]
 
+    def _is_link(self, name: str) -> bool:
+        place = _privacy.place_of(self._tree, name)
+        return place.host_path != place.local_dir and os.path.islink(place.host_path)
+
     def _refuse_empty_name(self, paths: Names) -> None:
         if "" in _bulk.as_list(paths):
-            raise _names.empty_name_error(has_entries=bool(self._checked().find("/", 1, withdirs=True)[1:]))
+            raise _names.empty_name_error(has_entries=bool(self.find("/", 1, withdirs=True)[1:]))
 
     def _remove_trees(self, names: list[str]) -> None:
         def is_file(name: str) -> bool:
             with contextlib.suppress(OSError):  # the removal reports it
-                return self.isfile(name)
+                return bool(self._tree.info(name)["type"] == "file")  # unchecked, because the removal corrects it
             return False
 
         def remove_tree(name: str) -> FileNotFoundError | None:
@@ -447,10 +472,14 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         if missing:
             raise missing[0]
 
-    def _remove_emptied(self, directories: set[str]) -> None:
+    def _remove_emptied(self, directories: set[str], may_keep_entries: bool = False) -> None:
         for directory in sorted(directories - {"/"}, reverse=True):
-            with contextlib.suppress(FileNotFoundError):  # in S3, a directory may disappear with its last file
+            try:
                 self.rm_file(directory)
+            except OSError as error:
+                # In S3, a directory may disappear with its last file.
+                if error.errno != errno.ENOENT and not (may_keep_entries and error.errno == errno.ENOTEMPTY):
+                    raise
 
     # --- Copies and moves ---
 
@@ -470,12 +499,18 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         on_error: str | None = None,
         **_: object,
     ) -> None:
-        """With on_error="ignore", a missing source is skipped."""
+        """With on_error="ignore", which is the default of a recursive copy, a missing source is skipped."""
+        skips_missing = on_error == "ignore" or (recursive and on_error is None)
+        if recursive and not skips_missing:
+            self.sizes(self.expand_path(path1))  # raises for a missing source, which the search below would omit
         ignored = _privacy.directories_above(self._strip_protocol(_bulk.as_list(path1)))
 
         def copy_one(source: str, target: str, **_: object) -> None:
-            with contextlib.suppress(FileNotFoundError) if on_error == "ignore" else contextlib.nullcontext():
+            try:
                 _copies.copy_one(self, source, target, ignored)
+            except ABSENT:
+                if not skips_missing or self.exists(source):  # the error may concern the target
+                    raise
 
         def check(copies: _batches.Pairs) -> None:
             list(_bulk.concurrently(lambda pair: self._check_copy(*pair), copies))

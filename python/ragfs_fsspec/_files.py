@@ -1,39 +1,35 @@
-"""The file objects of RagfsFileSystem.open().
+"""The file objects for writing, and the transactions that defer them.
 
-A reader sees one version of its file. A writer collects its data and stores it in one call, so that other readers see
-the old or the new content, and a write that fails leaves the old content.
-No file object has the attribute `name`, because libraries such as PyMuPDF would open that path on the local disk.
-Thread safety: threads may share a reader. A writer must be used by one thread at a time.
+A writer collects its data and stores it in one call, so that other readers see the old or the new content, and a write
+that fails leaves the old content. Like a reader, it has no attribute `name`.
+Thread safety: a writer must be used by one thread at a time.
 """
 
 import atexit
 import errno
 import io
 import os
-import shutil
 import sys
 import tempfile
-import threading
 import weakref
 from collections.abc import Callable
 from types import SimpleNamespace, TracebackType
-from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.transaction import Transaction
 from ragfs_python._native import _Tree
 
 from ragfs_fsspec._owners import error_of_block
+from ragfs_fsspec._readers import BLOCK_BYTES, MAX_READ_BYTES, Reader
 
 if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer, WriteableBuffer
+    from _typeshed import ReadableBuffer
 
     from ragfs_fsspec._file_system import RagfsFileSystem
 
-BLOCK_BYTES = 256 << 10  # the cache's block size. The cache itself reads ahead for a sequential reader.
-MAX_READ_BYTES = 8 << 20  # of one readinto(), which copies its data once more
 MAX_UNSTREAMED_BYTES = 16 << 20  # as in the command
-
-Value = TypeVar("Value")
+EDITING_MODES = ("r+b", "a+b")
+WRITING_MODES = ("wb", "ab", "xb", "w+b", "x+b", *EDITING_MODES)
 
 
 def _seek_target(offset: int, whence: int, position: int, size: int) -> int:
@@ -43,165 +39,8 @@ def _seek_target(offset: int, whence: int, position: int, size: int) -> int:
     return origins[whence] + offset
 
 
-class _Ranges(io.RawIOBase):
-    """Reads the parts of a file that is larger than its `start`."""
-
-    def __init__(self, tree: _Tree, path: str, start: bytes, state: tuple[int, int, bytes]) -> None:
-        self._tree, self._path, self._start, self._state = tree, path, start, state
-        self._size, self._position = state[0], 0
-        self.block_cache: Any = None
-
-    def readable(self) -> bool:
-        return True
-
-    def seekable(self) -> bool:
-        return True
-
-    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        self._position = _seek_target(offset, whence, self._position, self._size)
-        return self._position
-
-    def readinto(self, buffer: "WriteableBuffer") -> int:
-        view = memoryview(buffer).cast("B")
-        if self._position < len(self._start):
-            data = self._start[self._position : self._position + len(view)]
-            self._position += len(data)
-        else:
-            data = self._fetch(min(len(view), MAX_READ_BYTES))
-        view[: len(data)] = data
-        return len(data)
-
-    def readall(self) -> bytes:
-        return self._fetch(self._size)
-
-    def _fetch(self, size: int) -> bytes:
-        size = min(size, self._size - self._position)
-        fetch = self.fetch_range if self.block_cache is None else self.block_cache._fetch
-        data = fetch(self._position, self._position + size) if size > 0 else b""
-        self._position += len(data)
-        return data
-
-    def fetch_range(self, start: int, end: int) -> bytes:
-        size = min(end, self._size) - start
-        return self._tree.read_part(self._path, self._state, start, size) if size > 0 else b""
-
-
-class Reader(io.BufferedReader):
-    """If the file is replaced meanwhile, a read that needs more of the old version raises OSError.
-
-    DuckDB's threads each call seek() and then read() on one object, without a lock. A read therefore starts at the
-    position of its own thread's seek(). If that thread has no unused seek, it continues where any thread has stopped.
-    Such a read shows that the threads take turns, as in asyncio.to_thread(), so all earlier seeks are then obsolete.
-    """
-
-    mode = "rb"
-
-    def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, block_bytes: int) -> None:
-        self.fs, self.path, self.blocksize = fs, path, block_bytes
-        self._lock = threading.RLock()
-        # The unused seeks, by the kernel's ID of their thread. A new thread would get the Python ID of an ended one,
-        # and a thread that C++ has started loses its threading.local after each call.
-        self._seeks: dict[int, int] = {}
-        raw = self._open_raw(tree)
-        super().__init__(raw, block_bytes if isinstance(raw, _Ranges) else io.DEFAULT_BUFFER_SIZE)
-
-    def _open_raw(self, tree: _Tree) -> "_Ranges | _InMemory":
-        start, state = tree.read_start(self.path, self.blocksize)
-        self.size, self.version = state[0], state[2]
-        return _InMemory(start) if len(start) >= self.size else _Ranges(tree, self.path, start, state)
-
-    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        with self._lock:
-            if whence == os.SEEK_CUR:
-                offset, whence = self.tell() + offset, os.SEEK_SET
-            position = super().seek(offset, whence)
-            if (offset, whence) == (0, os.SEEK_END):
-                # Nothing can be read there, and another thread may rewind the file before this one reads.
-                self._seeks.pop(threading.get_native_id(), None)
-            else:
-                self._seeks[threading.get_native_id()] = position
-            return position
-
-    def tell(self) -> int:
-        with self._lock:
-            return self._seeks.get(threading.get_native_id(), super().tell())
-
-    def _at_own_position(self, read: Callable[[Any, Any], Value], argument: object) -> Value:
-        with self._lock:
-            if self._seeks:
-                if (position := self._seeks.pop(threading.get_native_id(), None)) is not None:
-                    super().seek(position)
-                else:
-                    self._seeks.clear()
-            return read(self, argument)
-
-    def read(self, size: int | None = -1) -> bytes:
-        return self._at_own_position(io.BufferedReader.read, size)
-
-    def read1(self, size: int = -1) -> bytes:
-        return self._at_own_position(io.BufferedReader.read1, size)
-
-    def readline(self, size: int | None = -1) -> bytes:
-        return self._at_own_position(io.BufferedReader.readline, size)
-
-    def peek(self, size: int = 0) -> bytes:
-        return self._at_own_position(io.BufferedReader.peek, size)
-
-    def readinto(self, buffer: "WriteableBuffer") -> int:
-        return self._at_own_position(io.BufferedReader.readinto, buffer)
-
-    def readinto1(self, buffer: "WriteableBuffer") -> int:
-        return self._at_own_position(io.BufferedReader.readinto1, buffer)
-
-    @property
-    def full_name(self) -> str:
-        return f"ragfs://{self.path}"
-
-    @property
-    def details(self) -> dict[str, Any]:
-        return self.fs.info(self.path)
-
-    def info(self) -> dict[str, Any]:
-        return self.details
-
-    def __reduce_ex__(self, _protocol: object) -> tuple[Any, ...]:
-        return _reopen, (self.fs, self.path, self.blocksize, self.tell())
-
-
-class BlockCachedReader(Reader):
-    """Has the members of fsspec's AbstractBufferedFile that blockcache:: uses."""
-
-    def _open_raw(self, tree: _Tree) -> _Ranges:
-        _, state = tree.read_start(self.path, 1)
-        self.size, self._ranges = state[0], _Ranges(tree, self.path, b"", state)
-        self._fetch_range = self._ranges.fetch_range
-        return self._ranges
-
-    @property
-    def cache(self) -> Any:
-        return self._ranges.block_cache
-
-    @cache.setter
-    def cache(self, cache: Any) -> None:
-        self._ranges.block_cache = cache
-
-    @property
-    def closed(self) -> bool:
-        return super().closed
-
-    @closed.setter
-    def closed(self, _is_closed: bool) -> None:
-        """blockcache:: sets this after it has closed the file."""
-
-
-def _reopen(fs: "RagfsFileSystem", path: str, block_bytes: int, position: int) -> BinaryIO:
-    file = fs.open(path, "rb", block_bytes)
-    file.seek(position)
-    return file
-
-
 class _InMemory(io.BytesIO):
-    """The data of a small Reader, or of a Writer until it outgrows the memory."""
+    """The data of a Writer until it outgrows the memory."""
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         """Unlike BytesIO, refuses a position before the start."""
@@ -239,6 +78,14 @@ def _keeps_writes(error: BaseException | None, pid: int) -> bool:
 class WriteTransaction(Transaction):  # type: ignore[misc]
     """Judges the end of its block as a file does."""
 
+    def __init__(self, fs: "RagfsFileSystem", **options: Any) -> None:
+        super().__init__(fs, **options)
+        self.paths: set[str] = set()  # of the deferred files
+
+    def defer(self, file: "Writer | CompressingWriter") -> None:
+        self.files.append(file)
+        self.paths.add(file.path)
+
     def __enter__(self) -> "WriteTransaction":
         if self.fs._intrans:  # start() would drop the files of the running transaction
             raise RuntimeError("this file system object is already in a transaction; end that one first")
@@ -258,6 +105,7 @@ class WriteTransaction(Transaction):  # type: ignore[misc]
                 self.files.popleft().commit()
         finally:
             self.fs._intrans, self.fs._transaction = False, None
+            self.paths.clear()
             while self.files:
                 self.files.popleft().discard()
 
@@ -288,26 +136,39 @@ class _Storing(io.IOBase):
         self.close()
 
 
+def _existing_file(tree: _Tree, path: str, mode: str) -> dict[str, Any] | None:
+    """Returns the info() of the file, or None. Raises if it cannot be opened; the write checks that again."""
+    try:
+        # Most modes build on the present file, and a refusal must not rest on a file that is gone.
+        info = tree.info(path, is_checked=not mode.startswith("w"))
+        if mode.startswith("w") and info["type"] == "directory":
+            info = tree.info(path, is_checked=True)
+    except FileNotFoundError:
+        if mode == "r+b":
+            raise
+        return None
+    if mode.startswith("x") or info["type"] == "directory":
+        number = errno.EEXIST if mode.startswith("x") else errno.EISDIR
+        raise OSError(number, os.strerror(number), path)
+    return info
+
+
 class Writer(_Storing, io.BufferedIOBase):
-    """Stores its data at close(), or at commit() in a transaction. In mode "ab", flush() also stores it."""
+    """Stores its data at close(), or at commit() in a transaction. In "ab" and the modes with "+", so does flush().
+
+    The modes "r+b" and "a+b" edit a copy of the file, which replaces only the version that they have read or stored.
+    """
 
     mode_mask = 0  # the permissions that the file must not get if it is new
 
     def __init__(self, fs: "RagfsFileSystem", tree: _Tree, path: str, mode: str, autocommit: bool) -> None:
-        try:
-            # An append builds on the present file, and a refusal must not rest on a file that is gone.
-            info = tree.info(path, is_checked=mode == "ab")
-            if mode == "xb" or info["type"] == "directory":
-                info = tree.info(path, is_checked=True)
-        except FileNotFoundError:
-            info = None
-        # The write checks this again, atomically.
-        if info and (mode == "xb" or info["type"] == "directory"):
-            number = errno.EEXIST if mode == "xb" else errno.EISDIR
-            raise OSError(number, os.strerror(number), path)
+        info = _existing_file(tree, path, mode)
+        self._stores_at_flush = autocommit and (mode == "ab" or "+" in mode)
+        self._is_changed = mode == "ab" or not (info and mode in EDITING_MODES)  # whether there is something to store
         # pandas extends an archive through mode "ab", but zipfile must read and overwrite the archive's index.
+        starts_at_end = mode.startswith("a")
         if mode == "ab" and path.lower().endswith(".zip"):
-            mode = "r+b"
+            mode, self._stores_at_flush = "r+b", False
         self.fs, self.path, self.mode, self.autocommit = fs, path, mode, autocommit
         self._tree = tree
         self._offset: int = info["size"] if info and mode == "ab" else 0  # of the spool in the file
@@ -316,12 +177,14 @@ class Writer(_Storing, io.BufferedIOBase):
         self._spool: _InMemory | _OnDisk = _InMemory()
         self._is_on_disk = False
         self._is_discarded = self._has_failed = False
-        # An archive is replaced only if it is still the one that was read, or is still missing.
-        self._must_be_new, self._version = mode == "xb" or (mode == "r+b" and not info), b""
-        if info and mode == "r+b":
+        self._must_be_new = mode.startswith("x") or (mode in EDITING_MODES and not info)
+        self._version: bytes | None = None
+        if info and mode in EDITING_MODES:
             with Reader(fs, tree, path, BLOCK_BYTES) as old:
                 self._version = old.version
-                shutil.copyfileobj(old, self, MAX_READ_BYTES)
+                while data := old.read(MAX_READ_BYTES):
+                    self._write_to_spool(data)
+            self._spool.seek(0, os.SEEK_END if starts_at_end else os.SEEK_SET)
         self._pid = os.getpid()
         _writers.add(self)
 
@@ -330,10 +193,16 @@ class Writer(_Storing, io.BufferedIOBase):
         return f"ragfs://{self.path}"
 
     def readable(self) -> bool:
-        return self.mode == "r+b"
+        return "+" in self.mode
 
     def read(self, size: int | None = -1) -> bytes:
         return self._spool.read(size) if self.readable() else super().read(size)
+
+    def read1(self, size: int = -1) -> bytes:
+        return self.read(size)
+
+    def readline(self, size: int | None = -1) -> bytes:
+        return self._spool.readline(size) if self.readable() else super().readline(size)
 
     def writable(self) -> bool:
         return True
@@ -356,8 +225,9 @@ class Writer(_Storing, io.BufferedIOBase):
             return self._stay_at_end(size)
         if size > self.seek(0, os.SEEK_END):  # BytesIO.truncate() only shrinks
             self.seek(size - 1)
-            self.write(b"\0")
+            self._write_to_spool(b"\0")
         self.seek(position)
+        self._is_changed = True
         return self._spool.truncate(size)
 
     def _stay_at_end(self, position: int) -> int:
@@ -369,6 +239,12 @@ class Writer(_Storing, io.BufferedIOBase):
     def write(self, data: "ReadableBuffer") -> int:
         if self.closed:
             raise ValueError("write to closed file")
+        if self.mode == "a+b":
+            self._spool.seek(0, os.SEEK_END)
+        self._is_changed = True
+        return self._write_to_spool(data)
+
+    def _write_to_spool(self, data: "ReadableBuffer") -> int:
         end = self._spool.tell() + memoryview(data).nbytes
         try:
             if end > MAX_UNSTREAMED_BYTES and self._may_stream and isinstance(self._spool, _InMemory):
@@ -381,7 +257,7 @@ class Writer(_Storing, io.BufferedIOBase):
             raise
 
     def flush(self) -> None:
-        if self.mode == "ab" and self.autocommit and not self._spool.closed and self._spool.tell() > 0:
+        if self._stores_at_flush and not self._spool.closed and (self.mode != "ab" or self._spool.tell() > 0):
             self._discard_if_block_failed()
             self._store()
 
@@ -419,7 +295,10 @@ class Writer(_Storing, io.BufferedIOBase):
             return
         if self._has_failed:
             raise OSError(errno.EIO, "not stored, because an earlier call on this file failed", self.path)
+        if not self._is_changed:
+            return
         self._has_failed = True  # until the call returns, because repeating an append could double its data
+        position = self._spool.tell()
         self._spool.seek(0)
         if self.mode == "ab":
             data = self._spool.read()
@@ -430,20 +309,23 @@ class Writer(_Storing, io.BufferedIOBase):
             self._spool.truncate()
         else:
             self._store_whole()
+            self._spool.seek(position)
         self._has_failed = False
 
     def _store_whole(self) -> None:
         options = self._must_be_new, self._version, self.mode_mask
         try:
             if self._is_on_disk:
-                self._tree.write_from(self.path, self._spool.fileno(), *options)
+                version = self._tree.write_from(self.path, self._spool.fileno(), *options)
             else:
-                self._tree.write(self.path, self._spool.read(), *options)
+                version = self._tree.write(self.path, self._spool.read(), *options)
         except OSError as error:
-            if self.mode != "r+b" or error.errno not in (errno.ESTALE, errno.EEXIST, errno.ENOENT):
+            if self.mode not in EDITING_MODES or error.errno not in (errno.ESTALE, errno.EEXIST, errno.ENOENT):
                 raise
-            message = "not stored, because another program has changed the archive; open it and append again"
+            message = "not stored, because another program has changed the file; open it and repeat the change"
             raise OSError(errno.ESTALE, message, self.path) from None
+        self._is_changed = self._must_be_new = False
+        self._version = version if self.mode in EDITING_MODES else None
 
 
 class CompressingWriter(_Storing, io.BufferedIOBase):

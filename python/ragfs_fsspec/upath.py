@@ -5,8 +5,6 @@ from typing import Any
 
 from upath import UPath
 
-from ragfs_fsspec._bulk import checked
-
 
 class RagfsPath(UPath):  # type: ignore[misc, unused-ignore]
     __slots__ = ()
@@ -16,7 +14,7 @@ class RagfsPath(UPath):  # type: ignore[misc, unused-ignore]
         if not isinstance(target, UPath) and "://" not in str(target):
             target = self.with_segments("/", str(target))
         # mv() would move into a directory.
-        if isinstance(target, RagfsPath) and target != self and checked(target.fs).isdir(target.path):
+        if isinstance(target, RagfsPath) and target != self and target.fs.isdir(target.path):
             raise OSError(errno.EISDIR, "the new name is a directory", target.path)
         return super().rename(target, **options)
 

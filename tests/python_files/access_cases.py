@@ -8,6 +8,7 @@ import subprocess
 import sys
 import traceback
 import zipfile
+from types import SimpleNamespace
 
 import fsspec
 import pytest
@@ -15,6 +16,7 @@ from case_fixtures import fs, root  # noqa: F401 (fixtures)
 
 from harness.s3_deployed import allow, put_objects, send, session
 from harness.s3_proxy import Request, S3Proxy
+from harness.support import wait_until
 
 STORE = os.environ["AWS_ENDPOINT_URL"]
 KEYS = {"key": os.environ["AWS_ACCESS_KEY_ID"], "secret": os.environ["AWS_SECRET_ACCESS_KEY"]}
@@ -136,6 +138,43 @@ def test_a_refresh_shows_the_files_of_other_programs(root, options):
     upload(root, "d/0", "newer")
     fs.invalidate_cache("/d")
     assert fs.size("/d/0") == 5 and fs.cat("/d/0") == b"newer"
+
+
+@pytest.mark.parametrize("options", [{}, {"exclusive": True}, {"content_revalidate_ms": 60_000}])
+@pytest.mark.parametrize("limit", [{"use_listings_cache": False}, {"listings_expiry_time": 0}])
+def test_without_a_cache_of_listings_every_call_shows_them(root, options, limit):
+    fs = ragfs_fs(root, **options, **limit)
+    fs.pipe("/d/a", b"")
+    looks = (
+        lambda path: path in fs.ls("/d", detail=False),
+        lambda path: path[3:] in next(fs.walk("/d"))[2],
+        lambda path: path in fs.glob("/d/*"),
+        fs.exists,
+    )
+    for number, shows in enumerate(looks):
+        assert fs.ls("/d") and not shows(f"/d/{number}")
+        upload(root, f"d/{number}", "new")
+        assert shows(f"/d/{number}")
+
+
+def test_a_listing_is_cached_until_it_expires(root, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr("ragfs_fsspec._listings.time", clock)
+    unlimited, fs = ragfs_fs(root, exclusive=True), ragfs_fs(root, exclusive=True, listings_expiry_time=10)
+    upload(root, "d/a", "")
+    assert len(unlimited.ls("/d")) == 1
+    upload(root, "d/b", "")
+    assert len(fs.ls("/d")) == 2  # the age of the other object's listing is unknown
+    upload(root, "d/c", "")
+    clock.monotonic = lambda: 10
+    assert len(fs.ls("/d")) == 3
+
+    def lists_without_a_request() -> bool:
+        before = fs.stats()["requests"]
+        return len(fs.ls("/d")) == 3 and fs.stats()["requests"] == before
+
+    clock.monotonic = lambda: 19
+    assert wait_until(lists_without_a_request)
 
 
 def test_shared_shows_them_without_a_refresh(root):

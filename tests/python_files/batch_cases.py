@@ -105,7 +105,7 @@ def test_a_write_sends_nothing_after_its_put(store):
 
 
 def test_a_path_below_missing_directories_costs_two_requests_and_finally_none(store):
-    fs = store.open()
+    fs = store.open(**HITS)
     counts = [len(store.requests_of(fs.exists, "/a/b/c/d/file")) for _ in range(4)]
     assert max(counts) <= 2 and counts[-1] == 0 and not fs.exists("/a/b/c/d/file")
     assert not fs.exists("/e/f/g/h/file")

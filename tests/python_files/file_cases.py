@@ -90,7 +90,7 @@ def test_errors_are_pythons_own(fs):
         fs.rmdir("/d")
     assert raised.value.errno == errno.ENOTEMPTY
     with pytest.raises(io.UnsupportedOperation):
-        fs.open("/d/f", "r+b")
+        fs.open("/d/f", "rw")
     with pytest.raises(TypeError):
         fs.pipe("/d/f", "text")
     assert fs.find("/", withdirs=True) == ["/", "/d", "/d/f"] and fs.cat("/d/f") == b"x"
@@ -220,7 +220,7 @@ def test_of_two_appends_to_an_archive_the_second_is_refused(fs, exists):
         append("old").close()
     first, second = append("first"), append("second")
     first.close()
-    with pytest.raises(OSError, match="another program has changed the archive"):
+    with pytest.raises(OSError, match="another program has changed the file"):
         second.close()
     append("again").close()
     assert zipfile.ZipFile(fs.open("/a.zip")).namelist() == ["old"] * exists + ["first", "again"]

@@ -12,14 +12,20 @@ from harness.workers import worker_env
 
 pytestmark = pytest.mark.integration
 # pandas and zarr need a later fsspec. The other cases are slow, and do not depend on its version.
-CASES_FOR_OLDEST = "not (pandas or zarr or duckdb or large or cycle or program or process or fork)"
+CASES_FOR_OLDEST = "not (pandas or zarr or large or cycle or program or process or fork)"
+DUCKDB_VERSION = "import duckdb; print(duckdb.__version__)"
 
 
-def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False) -> None:
-    """`root` is the URL below which each case gets its tree. By default, the trees are directories."""
+def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False, packages: str = "") -> None:
+    """`root` is the URL below which each case gets its tree. By default, the trees are directories.
+
+    `packages` is a folder of build/ whose packages precede those of the environment.
+    """
     options = ["-q", "-c", "/dev/null", "--noconftest", "-p", "no:cacheprovider", "--tb=short", "-W", "error"]
     env = worker_env() | {"RAGFS_TEST_ROOT": root}
     python = installed_tool("fsspec/bin/python3")
+    if packages:
+        env["PYTHONPATH"] += f":{installed_tool(packages)}"
     if oldest:
         env["PYTHONPATH"] += f":{installed_tool('fsspec/oldest')}"
         version = run([python, "-c", "import fsspec; print(fsspec.__version__)"], env=env).strip()
@@ -34,12 +40,12 @@ def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False) ->
     assert re.search(r"^\d+ passed(, \d+ deselected)? in ", output, re.MULTILINE), output  # none was skipped
 
 
-@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py"])
+@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", "comparison_cases.py"])
 def test_on_a_disk(tmp_path, file):
     run_cases(file, tmp_path)
 
 
-@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py"])
+@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", "comparison_cases.py"])
 def test_on_s3(tmp_path, s3_root, file):
     run_cases(file, tmp_path, s3_root)
 
@@ -49,7 +55,13 @@ def test_options_processes_and_libraries(tmp_path):
 
 
 def test_data_tools_and_local_copies(tmp_path):
-    run_cases("library_cases.py local_cases.py", tmp_path)
+    run_cases("library_cases.py local_cases.py reader_cases.py duckdb_cases.py", tmp_path)
+
+
+def test_with_an_old_duckdb(tmp_path):
+    version = run([installed_tool("fsspec/bin/python3"), "-c", DUCKDB_VERSION], cwd=installed_tool("fsspec/old-duckdb"))
+    assert version.startswith("1.")
+    run_cases("duckdb_cases.py", tmp_path, packages="fsspec/old-duckdb")
 
 
 def test_with_the_oldest_fsspec(tmp_path):

@@ -2,14 +2,10 @@
 
 import contextlib
 import gzip
-import io
 import pickle
 import random
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import duckdb
 import fsspec
 import pandas
 import pytest
@@ -17,63 +13,6 @@ import zarr
 from case_fixtures import fs, root  # noqa: F401 (fixtures)
 
 MIB = 1 << 20
-
-
-def test_duckdb_sums_a_parquet_file_with_several_threads(fs):
-    rows = 1_000_000
-    with duckdb.connect(config={"threads": 8, "enable_external_file_cache": False}) as database:
-        database.register_filesystem(fs)
-        database.sql(
-            f"copy (select range as a, range * 3 as b from range({rows})) to 'ragfs:///t.parquet' "
-            "(compression uncompressed, row_group_size 20000)"
-        )
-        sums = {database.sql("select sum(a), sum(b) from 'ragfs:///t.parquet'").fetchall()[0] for _ in range(10)}
-    assert sums == {(sum(range(rows)), 3 * sum(range(rows)))}
-
-
-def read_into(file, size: int) -> bytes:
-    buffer = bytearray(size)
-    return bytes(buffer[: file.readinto(buffer)])
-
-
-@pytest.mark.parametrize("size", [1000, MIB])
-@pytest.mark.parametrize("read", [lambda file, size: file.read(size), lambda file, size: file.read1(size), read_into])
-def test_each_thread_reads_at_its_own_seek(fs, size, read):
-    data = random.Random(size).randbytes(size)
-    fs.pipe("/a", data)
-    starts = [0, size // 3, size // 2, size - 10]
-    all_have_sought = threading.Barrier(len(starts))
-
-    def read_at(start: int) -> tuple[int, bytes]:
-        file.seek(start + 1)
-        all_have_sought.wait(60)
-        file.seek(-1, io.SEEK_CUR)
-        all_have_sought.wait(60)
-        return file.tell(), read(file, 10)
-
-    with fs.open("/a") as file, ThreadPoolExecutor(len(starts)) as pool:
-        assert list(pool.map(read_at, starts)) == [(start, data[start : start + 10]) for start in starts]
-
-
-def test_a_thread_without_a_seek_continues_where_any_thread_has_stopped(fs):
-    fs.pipe("/a", b"0123456789")
-    with fs.open("/a") as file, ThreadPoolExecutor(1) as other:
-        file.seek(2)
-        assert other.submit(file.read, 2).result() == b"23" and file.tell() == 4 and file.read(2) == b"45"
-        assert other.submit(file.read, 1).result() == b"6"
-        other.submit(file.seek, 1).result()
-        assert file.read(1) == b"1" and other.submit(file.read).result() == b"23456789"
-
-
-def test_threads_that_take_turns_do_not_return_to_an_obsolete_seek(fs):
-    fs.pipe("/a", b"0123456789")
-    with fs.open("/a") as file, ThreadPoolExecutor(1) as second, ThreadPoolExecutor(1) as third:
-        assert file.seek(0, io.SEEK_END) == 10
-        second.submit(file.seek, 0).result()
-        assert file.read(2) == b"01"
-        file.seek(0)
-        second.submit(file.seek, 4).result()
-        assert third.submit(file.read, 2).result() == b"45" and file.read(2) == b"67"
 
 
 def open_array(root: str, path: str):

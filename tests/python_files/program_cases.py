@@ -6,9 +6,11 @@ import multiprocessing
 import os
 import pickle
 import resource
+import sqlite3
 import threading
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import fsspec
@@ -87,6 +89,8 @@ def test_universal_pathlib(root):
         ({"root": ".", "content_revalidate_ms": 5}, "content_revalidate_ms: no mount is in S3"),
         ({"root": ".", "content_revalidate_ms": -1}, "content_revalidate_ms must be"),
         ({"root": ".", "timeout": -1}, "timeout must be"),
+        ({"root": ".", "listings_expiry_time": -1}, "listings_expiry_time must be"),
+        ({"root": ".", "listings_expiry_time": "soon"}, "listings_expiry_time must be"),
         ({"config": "missing.yaml"}, "missing.yaml"),
         ({}, "no configuration found; use root"),
     ],
@@ -158,6 +162,26 @@ def test_symlinks_and_names_that_are_not_unicode(fs, root):
     assert fs.cat("/", recursive=True) == {"/link": b"text", "/\udcff": b"text"} and len(list(fs.walk("/"))) == 1
     fs.rm("/cycle", recursive=True)
     assert fs.find("/") == ["/link", "/\udcff"]
+
+
+def test_a_removal_with_a_depth_takes_a_symlink_but_not_its_target(fs, root):
+    fs.pipe("/d/a", b"")
+    for path in ("/link", "/l*"):
+        Path(root, "link").symlink_to("d")
+        fs.rm(path, recursive=True, maxdepth=2)
+        assert read_tree(Path(root)) == {"d": None, "d/a": b""} and not Path(root, "link").is_symlink()
+
+
+def test_metadata_shows_what_an_sql_client_has_changed(tmp_path):
+    fs = ragfs_fs(root=f"sqlite:{tmp_path}/tree.db")
+    fs.pipe({"/d/a": b"1", "/d/b": b"2"})
+    assert len(fs.ls("/d")) == 2 and fs.du("/d") == 2
+    with closing(sqlite3.connect(tmp_path / "tree.db")) as database, database:
+        database.execute("UPDATE files SET data = x'313233', size = 3 WHERE path = '/d/a'")
+    assert fs.size("/d/a") == 3
+    with closing(sqlite3.connect(tmp_path / "tree.db")) as database, database:
+        database.execute("DELETE FROM files WHERE path = '/d/b'")
+    assert fs.du("/d", total=False) == {"/d/a": 3}
 
 
 def append_line(fs, number: int) -> None:

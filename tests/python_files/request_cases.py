@@ -7,6 +7,7 @@ import zipfile
 from urllib.parse import quote
 
 import fsspec
+import pyarrow.fs
 import pytest
 from case_fixtures import fs, root  # noqa: F401 (fixtures)
 
@@ -114,6 +115,61 @@ def other(root):
         assert send(os.environ["AWS_ENDPOINT_URL"], request)[0] in (200, 204)
 
     return change
+
+
+def size_in_pyarrow(fs, path: str) -> int:
+    return pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(fs)).get_file_info(path).size
+
+
+def size_in_dask(fs, path: str) -> int:
+    """dask divides a file into blocks by its info(), and reads no further."""
+    return len(fs.read_block(path, 0, fs.info(path)["size"]))
+
+
+def test_metadata_is_as_current_as_a_read(fs, other):
+    sizes = (
+        fs.size,
+        lambda path: fs.sizes([path, path])[1],
+        lambda path: fs.find(path, detail=True)[path]["size"],
+        lambda path: fs.find("/", detail=True)[path]["size"],
+        lambda path: fs.glob("/d/*", detail=True)[path]["size"],
+        lambda path: fs.du("/d"),
+        lambda path: fs.open(path).size,
+        lambda path: fs.open(path, "ab").tell(),
+        lambda path: size_in_pyarrow(fs, path),
+        lambda path: size_in_dask(fs, path),
+    )
+    fs.pipe("/d/a", b"")
+    for size, size_of in enumerate(sizes, 1):
+        assert len(fs.cat("/d/a")) == fs.ls("/d")[0]["size"] == size - 1 and fs.ls("/")
+        other("PUT", "/d/a", bytes(size))
+        assert size_of("/d/a") == size
+    for shows in (fs.exists, fs.isfile, fs.find, fs.glob, lambda path: fs.isdir("/e"), lambda path: fs.glob("/*/b")):
+        for method in ("PUT", "DELETE"):
+            list(fs.walk("/"))
+            other(method, "/e/b")
+            assert bool(shows("/e/b")) == (method == "PUT")
+
+
+def test_the_sizes_of_a_tree_need_no_request_for_each_file(fs, behind):
+    fs.pipe({f"/d/{number % 3}/{number}": b"x" for number in range(12)})
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
+        tree = behind(proxy)
+        for call in (tree.du, lambda path: len(tree.glob(f"{path}/*/*"))):
+            assert call("/d") == 12
+            proxy.requests.clear()
+            assert call("/d") == 12 and len([one for one in proxy.requests if "epoch" not in one.path]) <= 2
+
+
+def test_a_read_that_fails_keeps_its_position(fs, behind):
+    data = os.urandom(MIB)
+    fs.pipe("/a", data)
+    with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy, behind(proxy, bypass_cache=True).open("/a") as file:
+        file.seek(MIB // 2)
+        for read in (lambda: file.read(5), lambda: file.readinto(bytearray(5)), file.readline):
+            with proxy.failing("deny"), pytest.raises(PermissionError):
+                read()
+        assert file.read() == data[MIB // 2 :]
 
 
 def test_a_change_does_not_trust_what_the_cache_knows_of_a_name(fs, other):
