@@ -62,11 +62,7 @@ py::object os_error_object(const Error& error, const py::handle path) {
   const int number = python_errno_of(error);
   const bool is_only_path = error.detail() == name_bytes(py::str(path));
   std::string message = is_only_path ? std::strerror(number) : error.text();
-  if (IndexGuard::is_refusal(error)) {  // it ends with an option of the command, which is a keyword here
-    const size_t option = message.rfind("--");
-    std::replace(message.begin() + static_cast<ptrdiff_t>(option), message.end(), '-', '_');
-    message.erase(option, 2).append("=True");
-  }
+  if (IndexGuard::is_refusal(error)) message = IndexGuard::text_for_python(error);
   const py::object text = python::text_object(message);
   return call_python(py::reinterpret_borrow<py::object>(PyExc_OSError), number, text, path);
 }
@@ -393,6 +389,20 @@ class BoundTree {
     blocking(name, [&] { return recursive ? fs().remove_all(context(), path) : fs().remove(context(), path); });
   }
 
+  // The caller makes this check before it writes whole files, unless they must be new.
+  void check_replacements(const std::vector<py::str>& names, uint8_t accepted_risk) {
+    if (names.empty()) return;
+    const std::vector<Path> paths = tree_paths_of(names);
+    const std::vector<PathView> views(paths.begin(), paths.end());
+    // A refusal's message names its file.
+    const py::str shown = names.size() == 1 ? names.front() : py::str("/");
+    blocking(shown, [&] { return guard(accepted_risk).check_replacements(context(), views); });
+  }
+
+  void check_host_replacement(const py::str& name, const std::string& host_path, uint8_t accepted_risk) {
+    blocking(name, [&] { return guard(accepted_risk).check_host_replacement(host_path); });
+  }
+
   // The check of a move or a copy of one path. The caller makes it before the first step of a larger change.
   void check_index(const py::str& source, const py::str& target, bool is_move, uint8_t accepted_risk) {
     const Path from = tree_path_of(source);
@@ -560,6 +570,9 @@ void bind_tree(py::module_& module) {
       .def("check_removals", &BoundTree::check_removals, arg("paths"), arg("recursive"), arg("accepted_risk"))
       .def("remove_many", &BoundTree::remove_many, arg("paths"), arg("accepted_risk"))
       .def("remove", &BoundTree::remove, arg("path"), arg("recursive"), arg("accepted_risk"))
+      .def("check_replacements", &BoundTree::check_replacements, arg("paths"), arg("accepted_risk"))
+      .def("check_host_replacement", &BoundTree::check_host_replacement, arg("path"), arg("host_path"),
+           arg("accepted_risk"))
       .def("check_index", &BoundTree::check_index, arg("source"), arg("target"), arg("is_move"), arg("accepted_risk"))
       .def("check_transfer", &BoundTree::check_transfer, arg("path"), arg("host_path"), arg("is_import"),
            arg("accepted_risk"))

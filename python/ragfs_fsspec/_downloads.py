@@ -27,6 +27,8 @@ def get_file(fs: "RagfsFileSystem", path: str, lpath: Name, callback: Callback, 
     place = _privacy.place_of(fs._tree, path)
     if outfile is None and place.host_path:
         fs._tree.check_transfer(path, os.fsencode(local_path(lpath)), False, fs._accepted_risk)
+    if outfile is None:
+        fs._tree.check_host_replacement(path, os.fsencode(local_path(lpath)), fs._accepted_risk)
     mask = _privacy.mask_for_get(place)
     try:
         source = Reader(fs, fs._tree, path, BLOCK_BYTES)

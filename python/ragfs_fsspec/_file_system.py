@@ -60,7 +60,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
     durability: "sync" (the default), "atomic" or "none".
     timeout: the time limit of each read or change, in seconds; 0 means no limit.
     bypass_cache: read from the backend instead of the cache.
-    accept_stale_index: remove and move files that OpenViking has indexed, although its search then still returns them.
+    accept_stale_index: remove, replace and move files that OpenViking has indexed, although search still returns them.
     accept_lost_acls: also move and copy resources that may have access rules, which their new names lack.
 
     Raises ValueError if the tree cannot be opened with these options.
@@ -367,12 +367,19 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
             with self.open(path, "xb" if _must_be_new(mode) else "wb") as file:
                 file.write(data)
         else:
+            self._check_replacements([path], mode)
             self._tree.write(self._strip_protocol(path), data, _must_be_new(mode))
+
+    def _check_replacements(self, paths: Sequence[Name], mode: str) -> None:
+        if not _must_be_new(mode):
+            self._tree.check_replacements([self._strip_protocol(path) for path in paths], self._accepted_risk)
 
     def pipe(self, path: "Name | Mapping[str, ReadableBuffer]", value: Any = None, **options: Any) -> None:
         given = path.items() if isinstance(path, Mapping) else [(path, value)]
         items = {self._strip_protocol(name): memoryview(data) for name, data in given}
         in_batches = len(items) > 1 and self._may_batch(options.get("mode", "overwrite"))
+        if len(items) > 1:  # a refusal must precede the first write
+            self._check_replacements(list(items), options.get("mode", "overwrite"))
         left = _batches.pipe_small(self._tree, items) if in_batches else list(items)
         list(_bulk.concurrently(lambda name: self.pipe_file(name, items[name], **options), left))
 
@@ -539,6 +546,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
     ) -> None:
         source = os.fspath(lpath)
         _copies.check_put(self, source, rpath)
+        self._check_replacements([rpath], mode)
         ignored = _privacy.directories_above([source])
         _privacy.protect_new_database(self._tree, [source], ignored)
         self._put(source, self._strip_protocol(rpath), callback, mode, ignored)
@@ -602,6 +610,7 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         def protect(copies: _batches.Pairs) -> None:
             for pair in copies:
                 _copies.check_put(self, *pair)
+            self._check_replacements([target for _, target in copies], mode)
             _privacy.protect_new_database(self._tree, (source for source, _ in copies), ignored)
 
         batch = put_small if self._may_batch(mode) else None

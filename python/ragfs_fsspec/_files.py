@@ -169,6 +169,8 @@ class Writer(_Storing, io.BufferedIOBase):
         starts_at_end = mode.startswith("a")
         if mode == "ab" and path.lower().endswith(".zip"):
             mode, self._stores_at_flush = "r+b", False
+        if info and mode != "ab":  # refuse early, and before a transaction has stored other files
+            tree.check_replacements([path], fs._accepted_risk)
         self.fs, self.path, self.mode, self.autocommit = fs, path, mode, autocommit
         self._tree = tree
         self._offset: int = info["size"] if info and mode == "ab" else 0  # of the spool in the file
@@ -313,6 +315,8 @@ class Writer(_Storing, io.BufferedIOBase):
         self._has_failed = False
 
     def _store_whole(self) -> None:
+        if not self._must_be_new:  # the file may have been created since it was opened
+            self._tree.check_replacements([self.path], self.fs._accepted_risk)
         options = self._must_be_new, self._version, self.mode_mask
         try:
             if self._is_on_disk:

@@ -322,6 +322,42 @@ def test_changes_that_openvikings_index_would_miss_need_a_confirmation(tmp_path)
     assert fs.ls(top) == []
 
 
+def test_replacing_an_indexed_file_needs_a_confirmation(tmp_path):
+    config, top, temp = write_ov_conf(tmp_path), "/local/acme/user", "/local/acme/temp/t"
+    (tmp_path / "data/viking").mkdir(parents=True)
+    (tmp_path / "data/viking/backend_meta.json").touch()
+    (local := tmp_path / "local").write_text("new")
+    memory, new = f"{top}/a.md", f"{top}/new.md"
+    ragfs_fs(config=config).pipe({memory: b"secret", temp: b"new", "/local/acme/resources/.abstract.md": b"sign"})
+    changes = [
+        lambda fs: fs.pipe(memory, b"new"),
+        lambda fs: fs.pipe({new: b"new", memory: b"new"}),
+        lambda fs: fs.write_text(memory, "new"),
+        lambda fs: fs.put_file(local, memory),
+        lambda fs: fs.put([str(local)] * 2, [new, memory]),
+        lambda fs: fs.copy([temp] * 2, [new, memory]),
+        lambda fs: fs.get_file(temp, tmp_path / "data/viking/acme/user/a.md"),
+        lambda fs: fs.mv(temp, memory),
+        lambda fs: fs.touch(memory),
+    ]
+    fs = ragfs_fs(config=config)
+    for change in changes:
+        with pytest.raises(PermissionError, match="a.md: not replaced.*accept_stale_index=True"):
+            change(fs)
+    with pytest.raises(FileExistsError):
+        fs.pipe(memory, b"new", mode="create")
+    with fs.open(memory, "a") as file:
+        file.write("+")
+    fs.touch(memory, truncate=False)
+    assert fs.cat(f"{top}/*") == {memory: b"secret+"}
+    with pytest.raises(PermissionError), fs.open(new, "w"):
+        fs.pipe(new, b"created after the open")
+    assert fs.cat(new) == b"created after the open"
+    for change in changes:
+        change(ragfs_fs(config=config, accept_stale_index=True))
+    assert fs.cat(memory) == b""
+
+
 def test_encrypted_storage_of_openviking(tmp_path):
     key = bytes(range(32))
     (tmp_path / "key").touch(0o600)
