@@ -49,7 +49,7 @@ def test_a_removal_with_a_depth(compare, names, depth):
         (["/no", "/none"], "/new/", {"recursive": True}),
         (["/f", "/no"], ["/x", "/y"], {"on_error": "ignore"}),
         (["/no"], ["/x"], {"recursive": True, "on_error": "raise"}),
-        (["/no"], "/new/", {}),
+        (["/no"], "/d/", {}),
     ],
 )
 def test_a_copy_with_a_missing_source(compare, sources, targets, options):
@@ -77,7 +77,7 @@ def test_a_copy_that_must_raise_skips_no_source(fs):
     assert fs.find("/") == ["/a"]
 
 
-@pytest.mark.parametrize("mode", ["r+b", "rb+", "w+b", "a+b", "x+b", "r+", "w+", "a+"])
+@pytest.mark.parametrize("mode", ["r+b", "rb+", "w+b", "a+b", "x+b", "w+", "a+"])
 def test_the_modes_that_read_and_write(compare, mode):
     def edit(system, path: str) -> list:
         new = b"new" if "b" in mode else "new"

@@ -151,14 +151,15 @@ def test_metadata_is_as_current_as_a_read(fs, other):
             assert bool(shows("/e/b")) == (method == "PUT")
 
 
-def test_the_sizes_of_a_tree_need_no_request_for_each_file(fs, behind):
-    fs.pipe({f"/d/{number % 3}/{number}": b"x" for number in range(12)})
+def test_the_sizes_of_a_tree_need_no_request_for_each_file(behind):
     with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
         tree = behind(proxy)
+        tree.pipe({f"/d/{number % 3}/{number}": b"x" for number in range(12)})
         for call in (tree.du, lambda path: len(tree.glob(f"{path}/*/*"))):
-            assert call("/d") == 12
             proxy.requests.clear()
-            assert call("/d") == 12 and len([one for one in proxy.requests if "epoch" not in one.path]) <= 2
+            assert call("/d") == 12
+            # Two listings, and at most a HEAD and a listing for the attributes of /d itself.
+            assert len([one for one in proxy.requests if "epoch" not in one.path]) <= 4
 
 
 def test_a_read_that_fails_keeps_its_position(fs, behind):
