@@ -36,8 +36,8 @@ def tree(request, tmp_path) -> tuple[str, dict]:
     return mount
 
 
-def writer(tree, host: Host | None = None, options: dict = MEMORY_LOCKS, **variables: str) -> Node:
-    node = Node(tree, host, options=options, **variables)
+def writer(tree, host: Host | None = None, options: dict = MEMORY_LOCKS, **arguments) -> Node:
+    node = Node(tree, host, options=options, **arguments)
     node.call("write", FILE, b"first")
     return node
 
@@ -186,22 +186,15 @@ def test_a_lock_set_sees_a_correction_by_another_program(minio, options):
 @pytest.mark.integration
 def test_a_lock_set_keeps_the_listings_above_its_directory(minio):
     """OpenViking keeps looking for files of its old layout, which the listing of the account answers."""
-    listings = []
+    without_background_reads = {"scan_requests_per_minute": 0, "prefetch": {"enabled": False}}
+    with S3Proxy(minio) as proxy, writer(new_s3_tree(proxy.url), cache=without_background_reads) as node:
 
-    def record(request, forward):
-        # Only listings of the top directory count, because prefetches and scans send other requests at any time.
-        if "delimiter" in request.query and request.query["prefix"].count("/") == 1:
-            listings.append(request.target)
-        return forward(request)
-
-    with S3Proxy(minio, record) as proxy, writer(new_s3_tree(proxy.url)) as node:
-
-        def needs_no_listing() -> bool:
-            listings.clear()
-            assert "d" in [entry["name"] for entry in node.call("ls", "/local")]
-            return not listings
+        def requests_of_a_listing() -> list[str]:
+            first = len(proxy.requests)
+            assert node.names("/local") == {"backend_meta.json", "d"}
+            return [request.path for request in proxy.requests[first:] if "epoch" not in request.path]
 
         node.wait_for_hit(FILE, b"first")
-        wait_for(needs_no_listing, lambda: str(listings))
+        wait_for(lambda: not requests_of_a_listing(), requests_of_a_listing)
         node.call("pathlock_release", {}, node.call("pathlock_acquire_exact", {}, FILE))
-        assert needs_no_listing()
+        assert requests_of_a_listing() == []
