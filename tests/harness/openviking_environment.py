@@ -15,7 +15,7 @@ import tempfile
 import venv
 from pathlib import Path
 
-from harness.support import BUILD, ROOT, build_lock, build_package, run
+from harness.support import BUILD, FULL, ROOT, TESTS, build_lock, build_package, run
 
 PINNED_VERSION = "0.5.2"
 SOURCE_SHA256 = "64d04c075ae13fade4680667a14c93f5cedd732b260bc2e228b216cc6f6a28f5"
@@ -162,7 +162,10 @@ class Environment:
 
     def variables(self, home: Path) -> dict[str, str]:
         """The complete environment of a process. It inherits no credentials, proxies or module paths."""
+        # Benchmarks, full runs and other versions of OpenViking get the unchanged start.
+        is_lean = "PYTEST_CURRENT_TEST" in os.environ and not FULL and not EXISTING
         return {
+            **({"PYTHONPATH": str(TESTS / "harness/lean_start")} if is_lean else {}),
             "PATH": f"{self.python.parent}:{os.defpath}",
             "HOME": str(home),
             "TMPDIR": tempfile.gettempdir(),

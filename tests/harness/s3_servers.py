@@ -34,6 +34,7 @@ def minio_process(home: Path, port: int) -> ServerProcess:
         "env",
         "-i",
         f"HOME={home}",
+        "GOGC=400",  # saves a quarter of the CPU time of a start
         f"MINIO_ROOT_USER={KEY}",
         f"MINIO_ROOT_PASSWORD={SECRET}",
         "MINIO_BROWSER=off",
