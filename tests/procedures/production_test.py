@@ -17,6 +17,7 @@ import pytest
 from harness.backup_guide import run_block
 from harness.command import ragfs, try_ragfs
 from harness.fake_models import FakeModels
+from harness.lender_calls import LenderCalls
 from harness.levels import full
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll
@@ -58,6 +59,13 @@ class Site:
         self.models = stack.enter_context(FakeModels())
         self._environment = Environment(folder / "environment")
         self._environment.install()
+        self._variables = WITH_MODULE_FILE
+
+    def borrow(self, *parts: str) -> LenderCalls:
+        """Applies to the servers that are created afterwards."""
+        lender = LenderCalls(self._environment, *parts)
+        self._variables = WITH_MODULE_FILE | lender.variables
+        return lender
 
     def start_vector_server(self) -> dict:
         """Returns the section `vectordb` of ov.conf."""
@@ -77,7 +85,7 @@ class Site:
             settings["storage"]["vectordb"] = vectors
         settings |= self.models.settings()
         settings["vlm"]["max_concurrent"] = 4  # an import then reads most files while earlier ones are summarized
-        server = Server(self._environment, home / "server", settings, **WITH_MODULE_FILE)
+        server = Server(self._environment, home / "server", settings, **self._variables)
         (server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         return self._stack.enter_context(server)
 
@@ -189,9 +197,28 @@ def test_move_from_a_disk_to_replicas(tmp_path):
         assert is_found(api_of(replica))
 
 
-@pytest.mark.parametrize("heading", [DISK, S3, REPLICAS], ids=["disk", "s3", "replicas"])
-def test_openvikings_own_collectors_and_stats(heading, tmp_path):
+def check_that_an_import_holds_its_lock(site: Site, api: Api) -> None:
+    """The request passes its lock to a job, which releases it at its end."""
+    uri = "viking://resources/book"
+    with site.models.stalled() as is_summarizing:
+        task = api.start_import({"page.md": "Text."}, uri)
+        assert is_summarizing.wait(300)
+        assert api.request("DELETE", "fs", uri=uri, recursive="true")[0] == 409
+    api.wait_for_task(task)
+    api.wait_for_queues()
+    assert api.call("GET", "content/read", uri=f"{uri}/page/page.md").strip() == "Text."
+    api.call("DELETE", "fs", uri=uri, recursive="true")
+    assert api.request("GET", "content/read", uri=f"{uri}/page/page.md")[0] == 404
+
+
+@pytest.mark.parametrize(
+    ("heading", "borrowed"),
+    [full(DISK, ()), (DISK, ("queues", "hooks", "locks")), (S3, ()), full(REPLICAS, ())],
+    ids=["disk", "disk_with_borrowed_locks", "s3", "replicas"],
+)
+def test_openvikings_own_collectors_and_stats(heading, borrowed, tmp_path):
     with running_site(tmp_path) as site:
+        lender = site.borrow(*borrowed)
         server = site.server(heading)
         server.settings["server"]["observability"] = {"metrics": {"enabled": True}}
         api = api_of(server)
@@ -221,6 +248,10 @@ def test_openvikings_own_collectors_and_stats(heading, tmp_path):
         assert stats["saved"]["reads"] > 0 and stats["saved"]["bytes"] > 0 and len(stats["backups"]) == 1
         assert list(stats["s3"]) == ([] if heading == DISK else ["/local"])
         assert stats["errors"] < 20, "the lookups of the missing file were counted"
+
+        if "locks" in borrowed:
+            check_that_an_import_holds_its_lock(site, api)
+        lender.check()
 
 
 def test_a_move_to_replicas_keeps_search_and_access_rules(tmp_path):

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from harness.fake_models import FakeModels
+from harness.lender_calls import LenderCalls
 from harness.openviking_environment import Environment
 from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
 from harness.openviking_server import TIMEOUT_S, Api, Server, s3_storage
@@ -138,6 +139,8 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
     announcement = f"mount=/local backend={backend} {mode}"
     environment = Environment(tmp_path / "venv")
     environment.install_wheel()
+    # The server on S3 takes the routes that every OpenViking since 0.5.3 has.
+    lender = LenderCalls(environment, *(("queues", "hooks") if backend == "s3fs" else ()))
     with (
         FakeModels() as models,
         Server(
@@ -145,6 +148,7 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
             tmp_path / "server",
             {**models.settings(), "storage": storage},
             ragfs_config=EMBEDDED if cache == "cached" else NO_CACHE,
+            **lender.variables,
         ) as server,
     ):
         server.start()
@@ -171,6 +175,7 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
         check_everything()
         server.stop()
         check_log(server, [announcement], after_kill=True)
+        lender.check()
 
         environment.uninstall()
         if backend == "s3fs":
