@@ -23,7 +23,7 @@ from harness.nodes import wait_for
 from harness.support import FULL, rounds_until, stress_seed
 from harness.workload import FILES, Workload
 
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = pytest.mark.integration
 
 MUTATIONS = 2000 if FULL else 80  # of each mount
 
@@ -62,6 +62,8 @@ def s3_config(folder: Path, redis_url: str) -> Path:
     return folder / "ragfs.yaml"
 
 
+@pytest.mark.serial  # the share of hits falls on a busy machine
+@pytest.mark.parametrize("root", ["s3", full("sqlite")], indirect=True)
 def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
     """S3 is mounted on two hosts, which share a Redis. SQLite can be shared only within one host."""
     is_s3, seed = root.startswith("s3:"), stress_seed(1)

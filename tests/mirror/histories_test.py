@@ -8,6 +8,7 @@ from collections import defaultdict
 
 import pytest
 
+from harness.levels import full
 from harness.mirrored import TIMEOUT_S, Directory, Prefix, assert_converges, command, files_of
 from harness.support import FULL, stress_seed, wait_until
 
@@ -217,7 +218,7 @@ def test_no_copied_content_becomes_unrecoverable(pair, start, minio, link):
 
 
 @pytest.mark.parametrize("pair", ["s3-local", pytest.param("local-s3", marks=pytest.mark.full)], indirect=True)
-@pytest.mark.parametrize("history", range(40 if FULL else 4))
+@pytest.mark.parametrize("history", [0, 1, *map(full, range(2, 40 if FULL else 4))])
 def test_chains_of_renames_converge_and_hide_no_loss(pair, start, link, history):
     """In every other history, another program deletes the account at a random moment of the mirror's round."""
     primary, backup = pair

@@ -17,7 +17,7 @@ from harness.s3_servers import KEY, SECRET
 from harness.server import Server
 from harness.support import FULL
 
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = pytest.mark.integration
 
 FILE = "/api/v1/files?path=/tree/file"
 TOKEN = "operator-token-0123456789"  # /health shows its reasons only to an operator

@@ -19,7 +19,7 @@ from harness.s3_servers import KEY, SECRET
 from harness.server import Server
 from harness.workers import config_file
 
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = pytest.mark.integration
 
 FILE = "/local/default/file"
 TOKEN = "operator-token-0123456789"  # /health shows its reasons only to an operator

@@ -10,7 +10,7 @@ from harness.hosts import Host
 from harness.nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
 from harness.support import FULL, stress_seed
 
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = pytest.mark.integration
 
 
 def use_database(parameters: dict, redis_url: str, seed: int):
@@ -30,6 +30,7 @@ def use_database(parameters: dict, redis_url: str, seed: int):
         return run.finish(50_000 if FULL else 5_000)
 
 
+@pytest.mark.serial  # the share of hits falls on a busy machine
 def test_databases(postgresql, mariadb, redis):
     seed = stress_seed(1)
     results = concurrently(
@@ -42,7 +43,7 @@ def test_databases(postgresql, mariadb, redis):
         print(summary(name, totals))
 
 
-@pytest.mark.parametrize("provider", ["redis", "mooncake", "yuanrong"])
+@pytest.mark.parametrize("provider", ["redis", "mooncake", pytest.param("yuanrong", marks=pytest.mark.serial)])
 def test_fill_of_one_host_is_a_hit_of_another(minio, redis, stack, tmp_path, provider):
     """With Redis, the only setting is the provider, which then also holds the log."""
     tree, ports = new_s3_tree(minio), [port_of(minio), redis.port]
