@@ -162,7 +162,7 @@ class Environment:
 
     def variables(self, home: Path) -> dict[str, str]:
         """The complete environment of a process. It inherits no credentials, proxies or module paths."""
-        # Benchmarks, full runs and other versions of OpenViking get the unchanged start.
+        # Only tests get lean_start/sitecustomize.py. Full runs and other versions of OpenViking start unchanged.
         is_lean = "PYTEST_CURRENT_TEST" in os.environ and not FULL and not EXISTING
         return {
             **({"PYTHONPATH": str(TESTS / "harness/lean_start")} if is_lean else {}),
