@@ -44,6 +44,8 @@ struct CreationHints {
   bool is_absent = false;
   bool is_not_directory = false;
   bool has_parent = false;  // the parent is a directory
+  // Without `has_parent`: the number of levels from the path up to an ancestor that is a directory, or 0 if unknown.
+  size_t levels_to_directory = 0;
 };
 
 // What the cache last knew about the target of a write. It may be outdated, so a backend may only use it as the

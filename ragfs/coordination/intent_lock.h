@@ -20,12 +20,9 @@
 #include <algorithm>
 #include <cstdint>
 #include <optional>
-#include <set>
-#include <utility>
 #include <vector>
 
 #include "ragfs/coordination/coordinator.h"
-#include "ragfs/path.h"
 
 namespace ragfs {
 
@@ -90,12 +87,6 @@ class IntentLock {
   // Makes the lock "required": the mutation depends on what it has read under the lock, so it must stop if the lock is
   // lost.
   void require() { on_loss_ = OnLoss::stop; }
-
-  // Records that `dir`, an ancestor of a locked path, was a directory when this lock was granted. The backend then need
-  // not check that `dir` and the paths above it are no files. The text of `dir` must outlive this object.
-  void add_known_directory(PathView dir) { known_directories_.insert(dir); }
-  // Only the first call returns those directories, because a backend repeats its checks if it doubts the cache.
-  std::set<PathView> take_known_directories() { return std::exchange(known_directories_, {}); }
 
   // Renews the lock if that is due. Must be called at least once a second.
   // Errors: lock_conflict if the lock is lost and require() was called.
@@ -210,7 +201,6 @@ class IntentLock {
   std::vector<ObjectId> forbidden_;
   // The kind of wait that the backend permits. refuse_deferred_wait() sets it to Wait::by_caller.
   Wait backend_wait_ = Wait::deferred;
-  std::set<PathView> known_directories_;  // at most one for each locked path
 };
 
 }  // namespace ragfs

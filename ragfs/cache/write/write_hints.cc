@@ -104,12 +104,10 @@ CreationHints WriteHints::hints() const {
     hints.is_absent = false;
   }
   hints.has_parent = hints.has_parent && is_still_directory(path_.parent());
+  if (known_ancestor_ && is_still_directory(*known_ancestor_)) {
+    hints.levels_to_directory = path_.depth() - known_ancestor_->depth();
+  }
   return hints;
-}
-
-std::optional<PathView> WriteHints::known_ancestor() const {
-  if (!known_ancestor_ || mount_.cache_path(path_).check_subtrees(before_) != Validity::valid) return std::nullopt;
-  return is_still_directory(*known_ancestor_) ? known_ancestor_ : std::nullopt;
 }
 
 CachedTarget WriteHints::target(const VersionCondition& condition) const {

@@ -7,7 +7,7 @@
 //
 // The hint that the path is no directory is given only in OpenViking's storage and in exclusive mounts. Elsewhere,
 // another program may well have created that directory, and the new file would hide its contents. The same
-// restriction applies to known_ancestor(), which lets a write into a new directory check only the new ancestors.
+// restriction applies to levels_to_directory, which lets a write into a new directory check only the new ancestors.
 //
 // Thread-safety: belongs to one thread.
 #pragma once
@@ -30,9 +30,6 @@ class WriteHints {
   // except for those that another mutation may have made false since this object was constructed. For example, the
   // intent may have had to wait for a rename to this path.
   CreationHints hints() const;
-  // Call this after appending the intent. If the parent is not known to be a directory, returns the nearest ancestor
-  // that is, unless another mutation may have changed that since this object was constructed.
-  std::optional<PathView> known_ancestor() const;
   // Call this after appending the intent. Returns the cached state and version of the file that the write replaces. The
   // backend may use that version in the If-Match header of its first PUT. If the caller has requested a conditional
   // write (`condition` is set), a cached version is returned only if it is known to be current: the entry needed no
@@ -52,7 +49,7 @@ class WriteHints {
   PathView path_;
   Stamp before_;  // the entries from which `hints_` was derived were valid at this stamp
   CreationHints hints_;
-  std::optional<PathView> known_ancestor_;
+  std::optional<PathView> known_ancestor_;  // the nearest known directory, if that is not the parent
   CachedTarget target_;
   bool is_version_recent_ = false;
   std::optional<PathView> old_listing_;

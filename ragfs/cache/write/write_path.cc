@@ -201,13 +201,7 @@ class WritePath::Write {
     if (adds_entry) add_hints(changes.front().path, *listings_);
     if (proves_existence && changes.size() > 1 && writes_.mount_.trusts_log()) add_batch_hints(changes);
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
-    RAGFS_RETURN_IF_ERROR(mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline));
-    if (IntentLock* const lock = mutation_.intent_lock(); lock != nullptr) {
-      for (const WriteHints& one : hints_) {
-        if (const std::optional<PathView> dir = one.known_ancestor()) lock->add_known_directory(*dir);
-      }
-    }
-    return {};
+    return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);
   }
 
   void add_hints(PathView path, const ListingUpdate& listings) {

@@ -10,7 +10,6 @@
 #include "ragfs/backends/s3/requests/key_range.h"
 #include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -118,10 +117,6 @@ void reject_nested_paths(std::span<const PathView> paths, std::vector<Result<voi
       if (accepted.contains(dir)) results[i] = fail_at(ErrorCode::not_a_directory, paths[i]);
     }
   }
-}
-
-std::set<PathView> take_known_directories(const Context& ctx) {
-  return ctx.locks.intent != nullptr ? ctx.locks.intent->take_known_directories() : std::set<PathView>();
 }
 
 }  // namespace
@@ -278,8 +273,7 @@ std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, st
 }
 
 Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, PathView path, NewEntry entry,
-                                                         CreationHints hints,
-                                                         const std::set<PathView>& directories) const {
+                                                         CreationHints hints) const {
   RAGFS_ASSIGN_OR_RETURN(const std::string own,
                          entry == NewEntry::directory ? codec_.directory_key(path) : codec_.file_key(path));
   RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), ctx, own));
@@ -297,8 +291,8 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
     RAGFS_ASSIGN_OR_RETURN(const std::string directory, new_directory_key(ctx, path));
     keys.push_back(directory.substr(0, directory.size() - 1));
   }
-  for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent && !directories.contains(dir);
-       dir = dir.parent()) {
+  for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent; dir = dir.parent()) {
+    if (path.depth() - dir.depth() == hints.levels_to_directory) break;
     RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> above, prefixes(ctx, dir));
     for (const std::string& prefix : above) keys.push_back(prefix.substr(0, prefix.size() - 1));
   }
@@ -307,8 +301,7 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
 
 Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& ctx, PathView path,
                                                                 const std::string& key, CreationHints hints) const {
-  RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys,
-                         conflicts_of(ctx, path, NewEntry::file, hints, take_known_directories(ctx)));
+  RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys, conflicts_of(ctx, path, NewEntry::file, hints));
   keys.push_back(key);
   std::vector<Result<S3Response>> responses = send_checks(bucket_, ctx, keys);
   // Leave it to the PUT to say why the store rejects a key.
@@ -325,9 +318,8 @@ std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<con
   RAGFS_DCHECK(hints.size() == paths.size());
   std::vector<Result<std::vector<std::string>>> conflicts;
   std::set<std::string> distinct;
-  const std::set<PathView> directories = take_known_directories(ctx);
   for (size_t i = 0; i < paths.size(); ++i) {
-    conflicts.push_back(conflicts_of(ctx, paths[i], entry, hints[i], directories));
+    conflicts.push_back(conflicts_of(ctx, paths[i], entry, hints[i]));
     if (conflicts.back()) distinct.insert(conflicts.back()->begin(), conflicts.back()->end());
   }
   const ConflictErrors errors = find_conflicts(bucket_, ctx, std::move(distinct));

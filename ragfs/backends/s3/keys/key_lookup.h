@@ -9,7 +9,6 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -63,7 +62,7 @@ class KeyLookup {
   };
   // Call before creating `paths`. A flat store accepts a file and a directory of one name, but then one hides the
   // other. Usually takes one round trip, or none with `hints`, which has one element per path.
-  // A check that is denied is omitted, and so are those at and above IntentLock::take_known_directories().
+  // A check that is denied is omitted.
   // Errors: is_a_directory; not_a_directory (an ancestor is a file); invalid_path (the store would not list the key).
   std::vector<Result<void>> check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
                                       std::span<const CreationHints> hints) const;
@@ -79,8 +78,8 @@ class KeyLookup {
   // The keys that `paths` get if they do not exist under any spelling.
   std::vector<Result<std::string>> new_keys(const Context& ctx, std::span<const PathView> paths) const;
   // The checks that one path needs: prefixes that must have no keys, and keys that must not be files.
-  Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry, CreationHints hints,
-                                                const std::set<PathView>& directories) const;
+  Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry,
+                                                CreationHints hints) const;
 
   const Bucket& bucket_;
   const KeyCodec& codec_;
