@@ -169,7 +169,9 @@ class Writer(_Storing, io.BufferedIOBase):
         starts_at_end = mode.startswith("a")
         if mode == "ab" and path.lower().endswith(".zip"):
             mode, self._stores_at_flush = "r+b", False
-        if info and mode != "ab":  # refuse early, and before a transaction has stored other files
+        # For the index guard: whether the next store overwrites or cuts off data that was there at the open.
+        self._replaces, self._old_bytes = mode.startswith("w"), 0
+        if info and self._replaces:  # refuse early, and before a transaction has stored other files
             tree.check_replacements([path], fs._accepted_risk)
         self.fs, self.path, self.mode, self.autocommit = fs, path, mode, autocommit
         self._tree = tree
@@ -186,6 +188,7 @@ class Writer(_Storing, io.BufferedIOBase):
                 self._version = old.version
                 while data := old.read(MAX_READ_BYTES):
                     self._write_to_spool(data)
+            self._old_bytes = self._spool.tell()
             self._spool.seek(0, os.SEEK_END if starts_at_end else os.SEEK_SET)
         self._pid = os.getpid()
         _writers.add(self)
@@ -230,6 +233,7 @@ class Writer(_Storing, io.BufferedIOBase):
             self._write_to_spool(b"\0")
         self.seek(position)
         self._is_changed = True
+        self._replaces |= size < self._old_bytes
         return self._spool.truncate(size)
 
     def _stay_at_end(self, position: int) -> int:
@@ -244,6 +248,7 @@ class Writer(_Storing, io.BufferedIOBase):
         if self.mode == "a+b":
             self._spool.seek(0, os.SEEK_END)
         self._is_changed = True
+        self._replaces |= self._spool.tell() < self._old_bytes
         return self._write_to_spool(data)
 
     def _write_to_spool(self, data: "ReadableBuffer") -> int:
@@ -315,7 +320,7 @@ class Writer(_Storing, io.BufferedIOBase):
         self._has_failed = False
 
     def _store_whole(self) -> None:
-        if not self._must_be_new:  # the file may have been created since it was opened
+        if self._replaces:  # the file may have been created since it was opened
             self._tree.check_replacements([self.path], self.fs._accepted_risk)
         options = self._must_be_new, self._version, self.mode_mask
         try:
@@ -328,7 +333,7 @@ class Writer(_Storing, io.BufferedIOBase):
                 raise
             message = "not stored, because another program has changed the file; open it and repeat the change"
             raise OSError(errno.ESTALE, message, self.path) from None
-        self._is_changed = self._must_be_new = False
+        self._is_changed = self._must_be_new = self._replaces = False
         self._version = version if self.mode in EDITING_MODES else None
 
 

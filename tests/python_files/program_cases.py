@@ -329,10 +329,16 @@ def test_replacing_an_indexed_file_needs_a_confirmation(tmp_path):
     (local := tmp_path / "local").write_text("new")
     memory, new = f"{top}/a.md", f"{top}/new.md"
     ragfs_fs(config=config).pipe({memory: b"secret", temp: b"new", "/local/acme/resources/.abstract.md": b"sign"})
+
+    def overwrite_in_place(fs):
+        with fs.open(memory, "r+b") as file:
+            file.write(b"n")
+
     changes = [
         lambda fs: fs.pipe(memory, b"new"),
         lambda fs: fs.pipe({new: b"new", memory: b"new"}),
         lambda fs: fs.write_text(memory, "new"),
+        overwrite_in_place,
         lambda fs: fs.put_file(local, memory),
         lambda fs: fs.put([str(local)] * 2, [new, memory]),
         lambda fs: fs.copy([temp] * 2, [new, memory]),
@@ -346,10 +352,11 @@ def test_replacing_an_indexed_file_needs_a_confirmation(tmp_path):
             change(fs)
     with pytest.raises(FileExistsError):
         fs.pipe(memory, b"new", mode="create")
-    with fs.open(memory, "a") as file:
-        file.write("+")
+    for mode in ("a", "a+"):
+        with fs.open(memory, mode) as file:
+            file.write("+")
     fs.touch(memory, truncate=False)
-    assert fs.cat(f"{top}/*") == {memory: b"secret+"}
+    assert fs.cat(f"{top}/*") == {memory: b"secret++"}
     with pytest.raises(PermissionError), fs.open(new, "w"):
         fs.pipe(new, b"created after the open")
     assert fs.cat(new) == b"created after the open"
