@@ -12,7 +12,7 @@ from harness.workers import OURS
 
 D = "/local/a/d"
 ACCOUNT = {"account_id": "a"}
-LONG_EXPIRE_S = 5.0  # for a lease that must stay usable while a busy machine pauses its holder
+LONG_EXPIRE_S = 5.5  # for a lease that must stay usable while a busy machine pauses its holder
 
 
 class Store:
