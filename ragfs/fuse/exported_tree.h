@@ -40,7 +40,7 @@ class ExportedTree {
   FileSystem& fs();
   void before_blocking() { loop_.before_blocking(); }
   // Returns the options for a write that succeeds only if the file still has `version`. The write is unconditional if
-  // `version` is empty, or if the storage cannot check conditions.
+  // the storage cannot check conditions. Otherwise an empty `version` makes it fail.
   WriteOptions if_unchanged(PathView path, std::string_view version) const;
 
   // These methods behave like those of FileSystem, except that stat() does not follow a symlink, and reports it with
