@@ -224,8 +224,9 @@ install_sysroot() {
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
-(($#)) || set -- servers venv fsspec prometheus etcd old_engines
-for part in "$@"; do
+
+install_part() {
+  local part=$1
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
     ceph | fsspec | garage | moto | old_engines | openviking | volumes) "install_$part" ;;
@@ -233,4 +234,15 @@ for part in "$@"; do
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;
   esac
+}
+
+# The parts are installed at the same time, because each one mostly waits for its downloads.
+(($#)) || set -- servers venv fsspec prometheus etcd old_engines
+installers=()
+for part in "$@"; do
+  (trap - INT && install_part "$part") & # a background job would ignore Ctrl-C
+  installers+=($!)
 done
+status=0
+for installer in "${installers[@]}"; do wait "$installer" || status=$?; done
+exit "$status"
