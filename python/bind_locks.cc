@@ -38,6 +38,12 @@ T lock_value_or_throw(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
+// The warning of a failed release is written without the GIL too, because the log may block.
+template <typename Release>
+void release_or_throw(const Release& release) {
+  lock_value_or_throw(without_gil([&] { return openviking::as_module_release(release()); }));
+}
+
 LockCaller caller_of(py::handle ctx) { return {.account_id = context_of(ctx).account}; }
 
 // Returns the reference of the lease whose owner a new lease joins; "" for None.
@@ -244,8 +250,7 @@ void abandon_handoff(BoundClient& self, py::handle /*ctx*/, py::handle handoff) 
   const std::optional<std::string> owner = field_of(dict, "owner_id");
   if (!owner) throw_error({"ValueError", "handoff_ref.owner_id required"});
   if (field_of(dict, "lease_ref") != holder) throw_error({"ValueError", "handoff holder_id must match lease_ref"});
-  lock_value_or_throw(
-      openviking::as_module_release(without_gil([&] { return self.lock_manager().abandon(*holder, *owner); })));
+  release_or_throw([&] { return self.lock_manager().abandon(*holder, *owner); });
 }
 
 const char* refresh(BoundClient& self, py::handle /*ctx*/, py::handle owned) {
@@ -288,8 +293,7 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(openviking::as_module_release(
-            without_gil([&] { return self.lock_manager().release(lease.lease_ref, lease.ownership_ref); })));
+        release_or_throw([&] { return self.lock_manager().release(lease.lease_ref, lease.ownership_ref); });
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -297,8 +301,8 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value_or_throw(openviking::as_module_release(without_gil(
-            [&] { return self.lock_manager().release_selected(lease.lease_ref, lease.ownership_ref, paths); })));
+        release_or_throw(
+            [&] { return self.lock_manager().release_selected(lease.lease_ref, lease.ownership_ref, paths); });
       },
       arg("ctx"), arg("owned_lease_ref"), arg("lock_paths"));
   type.def("pathlock_to_handoff", to_handoff, arg("ctx"), arg("owned_lease_ref"));

@@ -5,11 +5,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "openviking/client/module_log.h"
+#include "ragfs/base/log_value.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/manager/lock_directories.h"
 #include "ragfs/locks/manager/lock_names.h"
-#include "ragfs/locks/unreleased_lock.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -22,9 +23,9 @@ ClientError with_conflicting_owner(ClientError error, std::string owner) {
 }  // namespace
 
 Result<void> as_module_release(Result<void> released) {
-  if (released || !is_unreleased_lock(released.error())) return released;
-  if (released.error().flags.may_apply_late) return {};
-  return fail(ErrorCode::internal, "lock release error: " + released.error().message);
+  if (released || released.error().code == ErrorCode::invalid_argument) return released;
+  warn(fmt::format("action=lock_release_failed error={}", log_value(released.error().message)));
+  return {};
 }
 
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms) {

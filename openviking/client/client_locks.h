@@ -29,17 +29,17 @@ namespace ragfs::openviking {
 // has only exact locks of `.abstract.md` and `.overview.md` therefore waits for at least 1 s.
 int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms);
 
-// Returns the result of a release as the module reports it. As in upstream, a lock file that stays is an internal
-// error. The exception is a lost DELETE that the object store does not allow us to repeat. Upstream repeats it and
-// succeeds, and after an error, OpenViking's client would send a message again that is already stored.
+// Returns the result of a release as the module reports it. A failure of the storage is only logged, because the locks
+// count as released, and their files expire. After an error, OpenViking would release the lock set again, which is
+// unknown by then, or its client would send a message again that is already stored.
+// Errors: invalid_argument, if the caller may not release the lock set.
 Result<void> as_module_release(Result<void> released);
 
-// Releases the automatic lock of a mutation. As in upstream, the mutation's own error takes precedence.
+// Releases the automatic lock of a mutation, and returns the mutation's result.
 template <typename T>
 ClientResult<T> finish_mutation(LockManager::Hold& guard, ClientResult<T> result) {
-  const Result<void> released = with_effect(Effect::complete, as_module_release(guard.release()));
-  if (released || !result) return result;
-  return std::unexpected(to_lock_error(released.error()));
+  (void)as_module_release(guard.release());
+  return result;
 }
 
 class ClientLocks {

@@ -7,6 +7,7 @@ Thread safety: all methods may be called from any thread.
 
 import asyncio
 import contextlib
+import json
 import posixpath
 import threading
 import time
@@ -25,6 +26,7 @@ MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_moun
 _USABLE_SHARE = 0.8  # of lock_expire_secs; the lender gives a lease up after that time without a renewal
 _RENEWAL_SHARE = 1 / 3
 _ENDS_LEASE = ("pathlock_release", "pathlock_handoff")
+_RELEASES = ("pathlock_release", "pathlock_release_selected", "pathlock_abandon")
 
 
 @dataclass
@@ -41,6 +43,21 @@ def _covers(held: Request, wanted: Request) -> bool:
 
 def _lease_error(problem: str) -> Exception:
     return _host.error("AGFSInternalError", f"internal error: lock lease error: invalid lock request: {problem}")
+
+
+@contextlib.contextmanager
+def _warning_if_release(name: str) -> Iterator[None]:
+    """Only logs that the storage has failed the method `name`, if that is a release, as the extension does.
+
+    The lender stops renewing such a lease, and repeats the release by itself.
+    """
+    try:
+        yield
+    except Exception as error:
+        is_failure = _host.is_error(error, "AGFSClientError") or _host.is_error(error, "LockAcquisitionError")
+        if not is_failure or name.removesuffix("_async") not in _RELEASES:
+            raise
+        _host.log.warning("action=lock_release_failed error=%s", json.dumps(str(error)))
 
 
 class BorrowedLocks:
@@ -61,13 +78,16 @@ class BorrowedLocks:
             return lambda ctx, *args: self.method("pathlock_acquire_batch")(ctx, *_BATCH_FORMS[name](*args))
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            sent_s = time.monotonic()
-            result = self.client.call(name, *args, **kwargs)
+            sent_s, result = time.monotonic(), None
+            with _warning_if_release(name):
+                result = self.client.call(name, *args, **kwargs)
             self._forget_if_ended(name, args)
             return self._prepare(result, sent_s) if self._is_grant(result) else result
 
         async def finish(pending: Awaitable[Any], sent_s: float, args: tuple[Any, ...]) -> Any:
-            result = await pending
+            result = None
+            with _warning_if_release(name):
+                result = await pending
             self._forget_if_ended(name.removesuffix("_async"), args)
             return await asyncio.to_thread(self._prepare, result, sent_s) if self._is_grant(result) else result
 
@@ -96,7 +116,8 @@ class BorrowedLocks:
 
     def _release(self, lease: dict[str, Any]) -> None:
         self._leases.pop(lease["lease_ref"], None)
-        self.client.call("pathlock_release", None, lease)
+        with _warning_if_release("pathlock_release"):
+            self.client.call("pathlock_release", None, lease)
 
     def _release_abandoned(self, work: asyncio.Future[Any]) -> None:
         if not work.cancelled() and not work.exception() and self._is_grant(work.result()):

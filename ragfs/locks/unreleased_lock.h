@@ -12,8 +12,7 @@
 
 namespace ragfs {
 
-// The code of such an error is permission_denied or internal. Its flag `may_apply_late` says that the one DELETE was
-// lost, and that the object store allows no second attempt.
+// The code of such an error is permission_denied or internal.
 inline bool is_unreleased_lock(const Error& error) {
   return error.sys_errno == ENOLCK && (error.code == ErrorCode::permission_denied || error.code == ErrorCode::internal);
 }

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from harness import upstream
+from harness.levels import full
 from harness.shared_minio import minio  # noqa: F401
 from harness.support import run
 from harness.workers import SCRIPTS, run_python, run_script, worker_env
@@ -37,6 +38,14 @@ def test_grant_shows_the_present_files_and_directories(minio):
 
 def test_mutation_stops_before_its_borrowed_lock_expires(minio):
     run_script("borrowing_worker.py", "expiry", upstream.package(), minio, RAGFS_TEST_BORROW="locks")
+
+
+@pytest.mark.parametrize("borrowed, fault", [("", "denial"), ("locks", "denial"), full("", "silence")])
+def test_a_release_that_the_store_fails_only_warns(minio, tmp_path, borrowed, fault):
+    worker = [sys.executable, SCRIPTS / "borrowing_worker.py", tmp_path, "failed_releases", upstream.package()]
+    log = run([*worker, minio, fault], env={**worker_env(), "RAGFS_TEST_BORROW": borrowed})
+    *releases, _ = log.split("released\n")
+    assert releases and all("action=lock_release_failed" in release for release in releases), log
 
 
 def test_borrowed_queue_follows_the_durability_setting(tmp_path):

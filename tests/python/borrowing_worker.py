@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import stat
 import subprocess
@@ -12,7 +13,7 @@ from pathlib import Path
 
 from harness import stand_in
 from harness.s3_deployed import send
-from harness.s3_proxy import Request, S3Proxy
+from harness.s3_proxy import DENIED, Request, S3Proxy
 from harness.s3_servers import KEY, SECRET
 
 ROOT, SCENARIO, PACKAGE = Path(sys.argv[1]), sys.argv[2], sys.argv[3]
@@ -40,7 +41,10 @@ def with_queue(client):
 
 
 def on_s3(endpoint, **settings):
-    client = new_client(**settings)
+    return mount_s3(new_client(**settings), endpoint)
+
+
+def mount_s3(client, endpoint):
     keys = {"access_key_id": KEY, "secret_access_key": SECRET}
     client.mount("s3fs", "/local", {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint, **keys})
     return client
@@ -269,6 +273,53 @@ def expiry():
         assert "lock" in error_of(client.write, "/local/d/late", b"x", ctx=under(lease))
         assert not any(path.endswith("/late") for method, path, _ in proxy.requests if method == "PUT")
         may_answer.set()
+
+
+def failed_releases():
+    """The last argument says how the store fails the DELETE of a lock file. The caller checks the warnings."""
+    is_failing, has_failed, ended = threading.Event(), threading.Event(), threading.Event()
+
+    def fail(request, forward):
+        if not (is_failing.is_set() and request.method == "DELETE" and "ovlock" in request.path):
+            status, headers, body = forward(request)
+            return status, {**headers, "connection": "close"}, body
+        has_failed.set()
+        if sys.argv[5] == "silence":
+            ended.wait()
+        return DENIED
+
+    def succeeds_despite_the_store(call, *arguments):
+        has_failed.clear()
+        is_failing.set()
+        call(*arguments)
+        is_failing.clear()
+        assert has_failed.is_set(), call
+        print("released", flush=True)
+
+    os.dup2(sys.stdout.fileno(), sys.stderr.fileno())
+    logging.basicConfig()
+    with S3Proxy(sys.argv[4], fail) as proxy:
+        client = on_s3(proxy.url)
+        client.write("/local/releases/first", b"")
+        lease = client.pathlock_acquire_tree(None, "/local/releases/tree")
+        succeeds_despite_the_store(client.pathlock_release, None, lease)
+        if sys.argv[5] == "silence":
+            return ended.set()
+        lease = client.pathlock_acquire_exact(None, "/local/releases/async")
+        succeeds_despite_the_store(asyncio.run, client.pathlock_release_async(None, lease))
+        lease = client.pathlock_acquire_exact(None, "/local/releases/selected")
+        succeeds_despite_the_store(client.pathlock_release_selected, None, lease, lease["lock_paths"])
+        succeeds_despite_the_store(client.write, "/local/releases/automatic", b"stored")
+        assert client.read("/local/releases/automatic") == b"stored"
+        assert "ValueError" in error_of(client.pathlock_release, None, {**lease, "lease_ref": "unknown"})
+
+        if not os.environ["RAGFS_TEST_BORROW"]:  # only these rules know abandon
+            client = ragfs_python._native.Client(config={"service_name": "s"}, openviking_release=(0, 6, 0))
+            mount_s3(client, proxy.url)
+        lease = client.pathlock_acquire_batch(None, [{"path": "/local/releases/parked", "kind": "tree"}])
+        if "holder_id" in (handoff := client.pathlock_to_handoff(None, lease)):
+            client.pathlock_handoff(None, lease)
+            succeeds_despite_the_store(client.pathlock_abandon, None, handoff)
 
 
 globals()[SCENARIO]()
