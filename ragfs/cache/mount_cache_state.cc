@@ -46,6 +46,7 @@ Result<void> MountCacheConfig::validate() const {
 MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& config, BackendRegistry& backends,
                                  const CacheClock& clock, bool tracks_hot_keys)
     : backend_(backend),
+      object_store_(config.object_locks),
       clock_(clock),
       identity_(backends.attach(identity_of(config, backend), config.use)),
       cacheable_(config.cacheable && !identity_of(config, backend).empty()),

@@ -63,7 +63,7 @@ struct MountCacheConfig {
   bool checks_access = false;
   std::shared_ptr<KeyLister> key_lister;  // lists the backend's keys for scans; nullptr if the mount should not scan
   int64_t scan_requests_per_minute = 0;
-  std::shared_ptr<ObjectLockSupport> object_locks;  // for KnownLockFiles; nullptr unless the backend is an object store
+  std::shared_ptr<ObjectLockSupport> object_locks;  // nullptr unless the backend is an object store
   CachePolicyConfig policy;
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
@@ -84,6 +84,7 @@ class MountCacheState {
                   const CacheClock& clock, bool tracks_hot_keys);
 
   FileSystem& backend() const { return backend_; }
+  const ObjectLockSupport* object_store() const { return object_store_.get(); }  // nullptr for other backends
   const std::shared_ptr<BackendCacheState>& identity() const { return identity_; }
   // The result may be used for only one file system call. It does not copy the text of `path`.
   CachePath cache_path(PathView path) const {
@@ -134,8 +135,8 @@ class MountCacheState {
 
   // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
   const AgePolicy& ages() const { return ages_; }
-  // True if a read of `path` needs a recent check of its content. The summaries need none, because they are derived
-  // from other files, and one request of OpenViking reads many of them.
+  // True if a read of `path` needs a recent check of its content, and a stat one of its absence. The summaries need
+  // none, because they are derived from other files, and one request of OpenViking reads many of them.
   bool checks_content(PathView path) const {
     return content_age_ns_.has_value() && path.name() != ".abstract.md" && path.name() != ".overview.md";
   }
@@ -191,6 +192,7 @@ class MountCacheState {
 
  private:
   FileSystem& backend_;
+  const std::shared_ptr<ObjectLockSupport> object_store_;
   const CacheClock& clock_;
   const std::shared_ptr<BackendCacheState> identity_;
   const bool cacheable_;

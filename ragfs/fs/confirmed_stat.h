@@ -11,6 +11,13 @@ namespace ragfs {
 
 enum class Unusual : uint8_t { absence, directory, anything_but_a_file };
 
+// A stat for a caller that creates `path` if it is missing. That mutation finds the true state, so the absence needs no
+// check, and may be as old as a listing.
+inline Result<FileInfo> stat_before_creating(FileSystem& fs, const Context& ctx, PathView path) {
+  if (fs.try_not_found(ctx, path, ReadCall::read_dir)) return fail_at(ErrorCode::not_found, path);
+  return fs.stat(ctx, path);
+}
+
 inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const Context& ctx, PathView path) {
   Context uncached = ctx;
   uncached.bypass.cache = true;
@@ -19,7 +26,7 @@ inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const C
   // An ordinary stat may reach the backend, and a confirmation would then be a second request.
   std::optional<FileInfo> cached = fs.try_stat(ctx, path);
   if (cached && !(cached->is_dir() && confirms_directory)) return *std::move(cached);
-  if (!confirms_absence && fs.try_not_found(ctx, path, ReadCall::stat)) return fail_at(ErrorCode::not_found, path);
+  if (!confirms_absence && fs.try_not_found(ctx, path, ReadCall::read_dir)) return fail_at(ErrorCode::not_found, path);
   return fs.stat(uncached, path);
 }
 

@@ -8,6 +8,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/bulk_work.h"
+#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/default_calls.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob.h"
@@ -102,7 +103,7 @@ Result<void> FileSystem::sync(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return ensure_directories(path.parent(), {.stat = [&](PathView dir) { return stat(ctx, dir); },
+  return ensure_directories(path.parent(), {.stat = [&](PathView dir) { return stat_before_creating(*this, ctx, dir); },
                                             .mkdir = [&](PathView dir) { return mkdir(ctx, dir, mode); }});
 }
 

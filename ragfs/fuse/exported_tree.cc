@@ -90,12 +90,6 @@ Result<FileInfo> ExportedTree::stat_uncached(PathView path) {
   return fs().stat(ctx, path);
 }
 
-Result<FileInfo> ExportedTree::confirm_if_missing(PathView path, Result<FileInfo> info) {
-  if (!is_missing(info) || !checks_content(path)) return info;
-  loop_.before_blocking();
-  return instance_.confirm_if_missing(call_context(), path, std::move(info));
-}
-
 bool ExportedTree::checks_content(PathView path) const { return instance_.checks_content(path); }
 
 const LocalRoot* ExportedTree::local_root_of(PathView path) const {

@@ -48,7 +48,6 @@ class ExportedTree {
   Result<FileInfo> stat(PathView path);
   Result<FileInfo> stat_uncached(PathView path);  // bypasses the cache; unlike stat(), follows a symlink
   // As in Instance.
-  Result<FileInfo> confirm_if_missing(PathView path, Result<FileInfo> info);
   bool checks_content(PathView path) const;
   Result<std::vector<FileInfo>> read_dir(PathView path);
   std::optional<std::vector<FileInfo>> try_read_dir(PathView path);

@@ -161,8 +161,7 @@ Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
 }
 
 Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
-  // The kernel does not say whether a lookup belongs to an open, so the storage must confirm each missing name.
-  Result<FileInfo> found = services_.tree.confirm_if_missing(path, stat(path));
+  Result<FileInfo> found = stat(path);
   std::optional<FileContent> content;
   if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
     // This thread's open has just failed with ESTALE, and the kernel retries it only once. Read the data now and hold

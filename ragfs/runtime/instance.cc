@@ -326,16 +326,6 @@ bool Instance::checks_content(PathView path) const {
   return cache()->checks_content(mount->path, path.relative_to(mount->path));
 }
 
-Result<FileInfo> Instance::confirm_if_missing(const Context& ctx, PathView path, Result<FileInfo> info) {
-  if (info || info.error().code != ErrorCode::not_found || !checks_content(path)) return info;
-  // A read would save a request in an object store, but cannot reveal a directory that only its files imply.
-  Context uncached = ctx;
-  uncached.bypass.cache = true;
-  Result<FileInfo> found = fs().stat(uncached, path);
-  if (!found && found.error().code == ErrorCode::permission_denied) return info;  // the caller may only want to write
-  return found;
-}
-
 bool Instance::is_mount_root(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
   return path.is_root() || (mount && mount->path.view() == path);

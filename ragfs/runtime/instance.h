@@ -91,12 +91,6 @@ class Instance {
   bool is_remote(PathView path) const;
   // True if `content_revalidate_ms` applies to the reads of `path`.
   bool checks_content(PathView path) const;
-  // A stat for a caller that reads the file next. Like that read, it asks the storage if the file seems to be missing.
-  Result<FileInfo> stat_for_read(const Context& ctx, PathView path) {
-    return confirm_if_missing(ctx, path, fs().stat(ctx, path));
-  }
-  // The second step of stat_for_read(). `info` is the result of the stat.
-  Result<FileInfo> confirm_if_missing(const Context& ctx, PathView path, Result<FileInfo> info);
   // True for "/" and for mount points.
   bool is_mount_root(PathView path) const;
   // True if `path` is in a control backend.

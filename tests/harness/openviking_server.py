@@ -50,7 +50,7 @@ class Api:
     """A thread-safe client. Each request has its own connection, so requests spread over a server's workers."""
 
     def __init__(self, port: int, headers: dict[str, str] | None = None):
-        self.port, self._headers = port, headers or {}
+        self.port, self.headers = port, headers or {}
 
     def request(
         self,
@@ -69,7 +69,7 @@ class Api:
                 method,
                 url,
                 json.dumps(body) if isinstance(body, dict) else body,
-                {"Content-Type": content_type, **self._headers},
+                {"Content-Type": content_type, **self.headers},
             )
             response = connection.getresponse()
             return response.status, response.read()
@@ -86,11 +86,11 @@ class Api:
         with zipfile.ZipFile(archive, "w") as packed:
             for name, text in files.items():
                 packed.writestr(name, text)
-        form = (
-            b'--boundary\r\nContent-Disposition: form-data; name="file"; filename="files.zip"\r\n\r\n'
-            + archive.getvalue()
-            + b"\r\n--boundary--\r\n"
-        )
+        return self.upload_file("files.zip", archive.getvalue())
+
+    def upload_file(self, name: str, content: bytes) -> str:
+        head = f'--boundary\r\nContent-Disposition: form-data; name="file"; filename="{name}"\r\n\r\n'
+        form = head.encode() + content + b"\r\n--boundary--\r\n"
         upload = self.call("POST", "resources/temp_upload", form, content_type="multipart/form-data; boundary=boundary")
         return upload["temp_file_id"]
 

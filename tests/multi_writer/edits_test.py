@@ -1,4 +1,7 @@
-"""With default settings, a read returns the file's present content, so an edit keeps another program's change."""
+"""With default settings, a read returns the file's present content, so an edit keeps another program's change.
+
+Likewise, a stat reports a path as missing only if it is missing at present.
+"""
 
 import contextlib
 import json
@@ -16,7 +19,7 @@ from harness.command import ragfs
 from harness.config import HITS_OPTION, agfs_config, write_config
 from harness.nodes import Node, new_s3_tree
 from harness.s3_deployed import put_objects, send, use_keys, without
-from harness.s3_faults import RandomFaults
+from harness.s3_faults import RandomFaults, error_reply
 from harness.s3_proxy import DENIED, Request, S3Proxy
 from harness.server import Server
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
@@ -35,6 +38,8 @@ class Bucket:
     def write(self, path: str, content: bytes) -> None:
         put_objects(self._store, {self._key(path): content.decode()})
 
+    create = write
+
     def remove(self, path: str) -> None:
         assert send(self._store, Request("DELETE", f"/tree/{self._key(path)}", {}, {}))[0] == 204
 
@@ -50,6 +55,11 @@ class Database:
         data = f"'{content.decode()}'"
         data = f"CAST({data} AS BLOB)" if self.tree[1]["backend"] == "sqlite" else data
         self.execute(f"UPDATE files SET data = {data}, size = {len(content)} WHERE path = '{path[6:]}'")
+
+    def create(self, path: str, content: bytes) -> None:
+        """The parent must exist."""
+        self.execute(f"INSERT INTO files (path, is_dir, mode, size, mod_time) VALUES ('{path[6:]}', 0, 420, 0, 1)")
+        self.write(path, content)
 
     def remove(self, path: str) -> None:
         self.execute(f"DELETE FROM files WHERE path = '{path[6:]}'")
@@ -84,6 +94,19 @@ def counter(node: Node, name: str) -> int:
     return node.call("cache_stats")["counters"][name]
 
 
+STATS = ("stat", "stat_async", "stat_many")
+
+
+def exists(node: Node, path: str, method: str = "stat") -> bool:
+    try:
+        node.call("run", "harness.stat_forms", method, path)
+    except RuntimeError as error:
+        if "NotFound" not in str(error):
+            raise
+        return False
+    return True
+
+
 class Watched(Bucket):
     """A bucket behind a proxy. `on_request` may replace the store, as a handler of S3Proxy does."""
 
@@ -97,6 +120,11 @@ class Watched(Bucket):
         reply = self.on_request(request, forward)
         self._replies.append(f"{'LIST' if 'list-type' in request.query else request.method} {reply[0]}")
         return reply
+
+    def replies_during(self, work) -> list[str]:
+        self._replies.clear()
+        work()
+        return sorted(self._replies)
 
     def requests_of(self, node: Node, expected: bytes | None, path: str = NOTE) -> list[str]:
         self._replies.clear()
@@ -129,6 +157,122 @@ def test_each_kind_of_read_sees_a_change_at_once(other):
             assert counter(node, "content_check") > checks and counter(node, "bytes_from_backend") == transferred
         other.remove(NOTE)
         assert node.content(NOTE) is None and "note.md" not in node.names("/local/notes")
+
+
+@storages("s3", "sqlite", "postgresql", "mariadb")
+def test_each_kind_of_stat_finds_a_new_file_at_once(other):
+    with default_node(other.tree) as node:
+        node.call("write", NOTE, b"first")
+        for method in STATS:
+            path = f"/local/notes/{method}"
+            assert method not in node.names("/local/notes")
+            checks = counter(node, "content_check")
+            assert not exists(node, path, method) and counter(node, "content_check") == checks + 1
+            other.create(path, b"new")
+            assert exists(node, path, method) and method in node.names("/local/notes")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("provider", ["embedded", "redis"])
+def test_a_stat_finds_a_new_directory_and_later_listings_show_it(minio, request, provider):
+    other, cache = Bucket(minio), QUIET | {"provider": provider}
+    if provider == "redis":
+        cache["redis"] = {"endpoints": [request.getfixturevalue("redis").url]}
+    with default_node(other.tree, cache=cache) as node:
+        node.call("write", NOTE, b"first")
+        for name, below in ("directory", ""), ("deep", "/sub/file"), ("C++", ""):
+            path = f"/local/notes/{name}{below}"
+            assert name not in node.names("/local/notes") and not exists(node, path) and not exists(node, path)
+            other.create(f"/local/notes/{name}/sub/file", b"new")
+            assert node.call("stat", path)["isDir"] == (not below)
+            assert name in node.names("/local/notes")
+
+
+@pytest.mark.integration
+def test_only_a_cached_absence_is_checked_and_in_one_round(watched):
+    def requests_of(path: str) -> list[str]:
+        return watched.replies_during(lambda: results.append(exists(node, f"/local/notes/{path}")))
+
+    def hold_until_both_have_arrived(request, forward):
+        both.wait(60)
+        return forward(request)
+
+    results, both = [], threading.Barrier(2)
+    watched.write(NOTE, b"text")
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", "/local/first", b"creates the epoch")
+        assert requests_of("missing") == ["LIST 200"]
+        assert requests_of("note.md") == requests_of(".abstract.md") == []
+        watched.on_request = hold_until_both_have_arrived
+        assert requests_of("missing") == requests_of("other/deep") == ["GET 404", "LIST 200"]
+    watched.on_request = lambda request, forward: forward(request)
+    with Node(watched.tree, cache=QUIET) as node:  # has content_revalidate_ms
+        node.names("/local/notes")
+        assert requests_of("missing") == []
+    assert results == [False, True, False, False, False, False]
+
+
+@pytest.mark.integration
+def test_a_stat_does_not_trust_a_listing_that_began_before_it(watched):
+    has_listed, released = threading.Event(), threading.Event()
+
+    def hold_first_listing(request, forward):
+        reply = forward(request)
+        if "list-type" in request.query and not has_listed.is_set():
+            has_listed.set()
+            released.wait(60)
+        return reply
+
+    watched.write(NOTE, b"text")
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", "/local/first", b"creates the epoch")
+        watched.on_request = hold_first_listing
+        node.call("in_thread", "stat", NOTE)
+        assert has_listed.wait(60)
+        watched.create("/local/notes/new", b"new")
+        threading.Timer(0.3, released.set).start()  # if the stat comes later, the listing is cached, and as outdated
+        assert exists(node, "/local/notes/new")
+
+
+@pytest.mark.integration
+def test_a_failed_check_is_an_error_but_a_denied_one_uses_a_new_listing(watched):
+    def allow_only_the_parent(request, forward):
+        return forward(request) if request.query.get("prefix", "").endswith("/notes/") else DENIED
+
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", NOTE, b"text")
+        node.names("/local/notes")
+        watched.on_request = allow_only_the_parent
+        assert not exists(node, "/local/notes/new")
+        watched.create("/local/notes/new", b"new")
+        assert exists(node, "/local/notes/new")
+        for reply, error in (DENIED, "permission denied"), (error_reply(404, "NoSuchBucket"), "bucket"):
+            watched.on_request = lambda request, forward: forward(request)
+            node.names("/local/notes")
+            watched.on_request = lambda request, forward: reply
+            with pytest.raises(RuntimeError, match=error):
+                exists(node, "/local/notes/missing")
+
+
+@pytest.mark.integration
+def test_the_check_of_a_stat_lasts_under_its_lock_set_but_that_of_a_read_shows_no_directory(watched):
+    def is_checked_once() -> bool:
+        """The second stat must follow the first within two seconds."""
+        assert not exists(node, "/local/notes/new")
+        return watched.replies_during(lambda: exists(node, "/local/notes/new", "stat_async")) == []
+
+    with default_node(watched.tree, cache=QUIET) as node:
+        node.call("write", NOTE, b"text")
+        lease = node.call("pathlock_acquire_tree", {}, "/local/notes")
+        node.names("/local/notes")
+        watched.create("/local/notes/directory/file", b"new")
+        with contextlib.suppress(RuntimeError):  # without the epoch lease, the read finds the directory itself
+            node.content("/local/notes/directory")
+        assert exists(node, "/local/notes/directory")
+        assert wait_until(is_checked_once)
+        node.call("pathlock_release", {}, lease)
+        watched.create("/local/notes/new", b"new")
+        assert exists(node, "/local/notes/new")
 
 
 @pytest.mark.integration
@@ -331,8 +475,15 @@ def test_each_route_of_the_server_asks_for_a_file_that_seems_missing(minio, monk
         }.items():
             server.succeed("GET", "/api/v1/directories?path=/s3")
             other.write(f"/local/{name}", b"new")
-            assert server.request("GET", f"/api/v1/stat?path=/s3/{name}")[0] == 404
             assert read(f"/s3/{name}") == b"new", name
+        for name, stat in {
+            "stat": lambda path: server.fetch(f"/api/v1/stat?path={path}"),
+            "stats": lambda path: server.fetch("/api/v1/stat_many", {"paths": [path]}),
+        }.items():
+            server.succeed("GET", "/api/v1/directories?path=/s3")
+            assert server.request("GET", f"/api/v1/stat?path=/s3/{name}")[0] == 404
+            other.write(f"/local/{name}", b"new")
+            assert '"size"' in stat(f"/s3/{name}"), name
 
 
 @pytest.mark.parametrize("option", [(), HITS_OPTION], ids=["default", "with_the_option"])
@@ -362,7 +513,7 @@ def test_the_tour_sets_it_and_says_so(tmp_path):
 
 
 class History:
-    """Random reads, edits and faults of two processes, beside a program that announces none of its writes."""
+    """Random reads, stats, edits and faults of two processes, beside a program that announces none of its writes."""
 
     def __init__(self, other, nodes: list[Node], seed: int):
         self._other, self._nodes, self._random = other, nodes, random.Random(seed)
@@ -373,6 +524,7 @@ class History:
 
     def step(self) -> None:
         actions = {self._read: 12, self._list: 3, self._change_outside: 5, self._edit: 4, self._fail: 0.3}
+        actions |= {self._stat: 6, self._upload: 2}
         (action,) = self._random.choices(list(actions), list(actions.values()))
         action(self._random.choice(self._nodes), self._random.choice(list(self._contents)))
 
@@ -381,20 +533,38 @@ class History:
         self.counts["reads"] += 1
         return self._contents[path]
 
+    def _stat(self, node: Node, path: str) -> None:
+        """A removed file may still be listed, so only the opposite error counts."""
+        assert exists(node, path, self._random.choice(STATS)) or self._contents[path] is None, path
+
+    def _upload(self, node: Node, _path: str) -> None:
+        """Creates a file that the listing of `node` lacks, in S3 often in a new directory, and removes it again."""
+        self.counts["uploads"] += 1
+        first = last = f"/local/notes/upload{self.counts['uploads']}"
+        if isinstance(self._other, Bucket) and self._random.random() < 0.5:
+            last += "/deep/file"
+        self._list(node, first)
+        assert not exists(node, last)
+        self._other.create(last, b"uploaded")
+        if self._random.random() < 0.3:
+            assert node.content(last) == b"uploaded"
+        assert exists(node, self._random.choice([first, last]), self._random.choice(STATS)), last
+        self._other.remove(last)
+
     def _list(self, node: Node, _path: str) -> None:
         with contextlib.suppress(RuntimeError):  # S3 has no directory while all files are removed
+            node.names("/local/notes")
             node.call("grep", "/local/notes", "edit", True)
 
     def _change_outside(self, _node: Node, path: str) -> None:
         self.counts["outside changes"] += 1
-        if self._contents[path] is None and isinstance(self._other, Database):
-            return  # its write() cannot create a file
         if self._random.random() < 0.2:
             self._other.remove(path)
             self._contents[path] = None
         else:
+            write = self._other.create if self._contents[path] is None else self._other.write
             self._contents[path] = b"outside %06d" % self.counts["outside changes"]  # often of the same size
-            self._other.write(path, self._contents[path])
+            write(path, self._contents[path])
 
     def _edit(self, node: Node, path: str) -> None:
         content = (self._read(node, path) or b"") + b" edit"
@@ -419,7 +589,7 @@ class History:
 @pytest.mark.parametrize("other", ["s3", "sqlite"], indirect=True)
 def test_history_with_an_unannounced_writer(other, request, stack):
     seed = stress_seed(1)
-    faults, goals = RandomFaults(seed), {"edits": 25, "outside changes": 30, "faults": 2}
+    faults, goals = RandomFaults(seed), {"edits": 25, "outside changes": 30, "uploads": 12, "faults": 2}
     is_s3 = isinstance(other, Bucket)
     if is_s3:
         # Only reads fail. A write without a reply may be applied later, and then replace a later outside change.

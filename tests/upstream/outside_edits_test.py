@@ -1,4 +1,4 @@
-"""The real openviking-server with an unchanged ov.conf, on a bucket that other programs write too."""
+"""The real openviking-server with default settings of the storage, on a bucket that other programs write too."""
 
 import json
 import time
@@ -11,13 +11,18 @@ from harness.levels import full
 from harness.nodes import Node, new_s3_tree
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, s3_storage
+from harness.production_guide import GATEWAY_HEADERS
 from harness.s3_deployed import objects_below, put_objects
+from harness.s3_proxy import DENIED, S3Proxy
 from harness.s3_servers import KEY, SECRET, running_minio
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 PREFIX = "openviking"
 ACCOUNT = f"{PREFIX}/default"
+# OpenViking refuses ovpacks unless it has a key.
+AUTHENTICATION = {"auth_mode": "trusted", "root_api_key": GATEWAY_HEADERS["X-API-Key"]}
+HEADERS = GATEWAY_HEADERS | {"X-OpenViking-Role": "admin"}
 
 
 @pytest.fixture(scope="module")
@@ -26,14 +31,38 @@ def store():
         yield endpoint
 
 
+class Proxy(S3Proxy):
+    """Denies the first DELETE of each lock file that has DENIED_NAME in its path."""
+
+    DENIED_NAME = "denied_release"
+
+    def __init__(self, store: str):
+        super().__init__(store, self._handle)
+        self.denied = set()
+
+    def _handle(self, request, forward):
+        is_release = request.method == "DELETE" and "ovlock" in request.path
+        if is_release and self.DENIED_NAME in request.path and request.path not in self.denied:
+            self.denied.add(request.path)
+            return DENIED
+        return forward(request)
+
+
 @pytest.fixture(scope="module")
-def server(store, tmp_path_factory):
+def proxy(store):
+    with Proxy(store) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def server(proxy, tmp_path_factory):
     folder = tmp_path_factory.mktemp("outside_edits")
     environment = Environment(folder / "venv")
     environment.install()
     with FakeModels() as models:
-        settings = {"storage": s3_storage(store, KEY, SECRET, PREFIX)} | models.settings()
+        settings = {"storage": s3_storage(proxy.url, KEY, SECRET, PREFIX), "server": AUTHENTICATION} | models.settings()
         with Server(environment, folder / "server", settings) as started:
+            started.headers = HEADERS
             started.start()
             yield started
 
@@ -47,7 +76,8 @@ def edit(api: Api, uri: str, old: str, new: str) -> str:
     """Calls the MCP tool, and returns its reply."""
     tool = {"name": "edit", "arguments": {"uri": uri, "old_string": old, "new_string": new, "wait": True}}
     body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": tool}
-    return Api(api.port, {"Accept": "application/json, text/event-stream"}).request("POST", "/mcp", body)[1].decode()
+    client = Api(api.port, HEADERS | {"Accept": "application/json, text/event-stream"})
+    return client.request("POST", "/mcp", body)[1].decode()
 
 
 def read(api: Api, name: str) -> str:
@@ -108,6 +138,60 @@ def test_a_changed_file_is_reindexed_appended_to_and_removed(server, store):
     server.wait_for_queues()
     assert stored(store, name) is None
     assert [task for task in server.call("GET", "tasks") if task["status"] == "failed"] == []
+
+
+def list_and_upload(server: Server, store: str, directory: str, files: dict[str, str]) -> None:
+    """Afterwards the server's cached listing of `directory` lacks the files, whose names are relative to it."""
+    server.wait_for_queues()
+    server.call("GET", "fs/ls", uri=f"viking://{directory}")
+    put_objects(store, {f"{ACCOUNT}/{directory}/{name}": text for name, text in files.items()})
+
+
+def test_an_import_does_not_take_the_name_of_an_upload(server, store):
+    file = server.upload_file("minutes.md", b"# Minutes\nImported.\n")
+    list_and_upload(server, store, "resources", {"minutes/minutes.md": "theirs", "minutes/other.md": "other"})
+    result = server.call("POST", "resources", {"temp_file_id": file, "wait": True})
+    assert result["root_uri"] != "viking://resources/minutes"
+    assert objects_below(store, f"{ACCOUNT}/resources/minutes/") == {"minutes.md": "theirs", "other.md": "other"}
+
+
+def test_an_ovpack_conflicts_with_an_upload(server, store):
+    write(server, "viking://resources/packs/source/pack/a.md", "packed")
+    status, pack = server.request("POST", "pack/export", {"uri": "viking://resources/packs/source/pack"})
+    assert status == 200
+    file = server.upload_file("pack.ovpack", pack)
+    list_and_upload(server, store, "resources/packs", {"pack/a.md": "theirs"})
+    request = {"temp_file_id": file, "parent": "viking://resources/packs", "on_conflict": "fail"}
+    assert server.request("POST", "pack/import", request)[0] == 409
+    assert stored(store, "resources/packs/pack/a.md") == "theirs"
+
+
+def test_a_move_without_overwrite_keeps_an_upload(server, store):
+    write(server, "viking://resources/notes/old.md", "ours")
+    list_and_upload(server, store, "resources/notes", {"new.md": "theirs"})
+    webdav = Api(server.port, HEADERS | {"Destination": "/webdav/resources/notes/new.md", "Overwrite": "F"})
+    assert webdav.request("MOVE", "/webdav/resources/notes/old.md")[0] == 412
+    assert [stored(store, f"resources/notes/{name}.md") for name in ("old", "new")] == ["ours", "theirs"]
+
+
+def test_an_upload_in_a_new_directory_is_removed(server, store):
+    list_and_upload(server, store, "resources", {"removed/a.md": "theirs"})
+    server.call("DELETE", "fs", uri="viking://resources/removed/a.md")
+    assert stored(store, "resources/removed/a.md") is None
+
+
+def test_an_uploaded_directory_is_reindexed(server, store):
+    list_and_upload(server, store, "resources", {"reindexed/a.md": "theirs"})
+    result = server.call("POST", "content/reindex", {"uri": "viking://resources/reindexed", "wait": True})
+    assert result["rebuilt_records"] > 0 and result["failed_records"] == 0
+
+
+def test_an_import_ends_although_its_lock_file_stays(server, proxy):
+    uri = f"viking://resources/{proxy.DENIED_NAME}"
+    server.wait_for_task(server.start_import({"a.md": "Imported."}, uri))
+    server.wait_for_queues()
+    assert proxy.denied and "action=lock_not_removed" in server.log()
+    server.call("DELETE", "fs", uri=uri, recursive="true")
 
 
 def test_memory_extraction_keeps_the_line(server, store, monkeypatch):

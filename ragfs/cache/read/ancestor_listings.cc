@@ -138,16 +138,16 @@ CachedStat AncestorListings::remember(const CachePath& target, CachedStat answer
 
 // --- Fetching ---
 
-CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) {
+FetchedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
-  if (path.is_root() || !target.make_current(ctx.deadline)) return std::nullopt;
+  if (path.is_root() || !target.make_current(ctx.deadline)) return {};
   Search found = search_memory(path);
-  if (found.answer || found.to_fetch == path) return remember(target, std::move(found.answer));
+  if (found.answer || found.to_fetch == path) return {remember(target, std::move(found.answer))};
   if (!lists_at_first_miss_ && hints_.get(target.absence_id()) == kNothing) {
     hints_.set(target.absence_id(), kMissed);
-    return std::nullopt;
+    return {};
   }
-  if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
+  if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return {};
   // Do not list ancestors that an earlier search found missing (kAbsentAncestor), but start above them. Clear their
   // flags, because they may exist by now. fetch_upward() sets the flag again if it finds such an ancestor missing.
   PathView dir = found.to_fetch;
@@ -159,30 +159,30 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     dir = above.parent();
   }
   const Stamp start = target.view().now();
-  CachedStat answer = fetch_upward(ctx, path, dir);
-  if (says_directory(answer)) {
+  FetchedStat fetched = fetch_upward(ctx, path, dir);
+  if (says_directory(fetched.answer)) {
     // Do not trust the listing if the path was mutated while its parent was being listed. MinIO lists the name of a
     // file as a directory while it creates or deletes that file.
-    if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
+    if (target.check_entry(ObjectKind::file, start) != Validity::valid) return {};
     // Add the directory to KnownDirectories. That needs the listing's stamp, which fetch_upward() does not return, so
     // call find(): it reads the listing that was just cached, and adds the directory as a side effect.
     if (directories_.is_enabled()) (void)find(ctx, target);
   }
-  return remember(target, std::move(answer));
+  return {remember(target, std::move(fetched.answer)), fetched.is_current};
 }
 
-CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
-  CachedStat answer;
+FetchedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
+  FetchedStat answer;
   // OpenViking repeats its lookups of missing paths, so in its storage and in exclusive mounts the search is completed.
   const bool may_pause = traits_.has_prefix_directories() && !mount_.omits_directory_check();
   size_t missing = 0;
   for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir, ObjectKind::listing); dir = dir.parent()) {
-    const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
+    const auto [listing, is_current] = fetch_listing(ctx, dir, path);
     if (!listing) {
       if (!is_absence(listing.error().code) || dir.is_root()) return answer;
       // `dir` is missing, so `path` is missing too. Continue with the parent anyway, in order to cache a listing that
       // answers later calls.
-      answer = cached_not_found(path);
+      answer = {cached_not_found(path), answer.is_current || is_current};
       if (!may_pause || ++missing < kMaxMissingPerSearch) continue;
       hints_.set(history_key(dir), kAbsentAncestor);  // the next search continues above `dir`
       return answer;
@@ -191,7 +191,7 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     const auto entry = std::ranges::find(**listing, child.name(), &FileInfo::name);
     CachedStat listed = judge(path, child, entry == (*listing)->end() ? std::nullopt : std::optional(*entry));
     if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
-    return listed ? listed : answer;
+    return listed && !answer.is_current ? FetchedStat{std::move(listed), is_current} : answer;
   }
   // The loop has found no ancestor within kMaxAncestors levels that exists and may be cached. Another search would end
   // the same way, so let kMissesIfUncacheable misses pass in the parent directory before it is listed again.
@@ -199,19 +199,21 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
   return answer;
 }
 
-Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
+FetchedListing AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
   const CachePath target = mount_.cache_path(dir);
   const uint64_t key = ~target.absence_id();
   const uint32_t misses_left = hints_.get(key);
   const uint32_t limit = hints_.get(mix64(key));
   if (misses_left == 0 && limit <= kFirstFetchEntries) return fetch_bounded(ctx, target, path, kFirstFetchEntries);
-  if (std::optional<SharedListing> rechecked = recheck_between_fetches(ctx, target, path)) return *std::move(rechecked);
+  if (std::optional<SharedListing> rechecked = recheck_between_fetches(ctx, target, path)) {
+    return {*std::move(rechecked)};
+  }
   if (misses_left > 0) {
     hints_.set(key, misses_left - 1);
   } else {
     fetch_in_background(dir, limit);
   }
-  return fail_at(ErrorCode::would_block, dir);
+  return {fail_at(ErrorCode::would_block, dir)};
 }
 
 std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
@@ -244,19 +246,20 @@ void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
   });
 }
 
-Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
-                                                      uint32_t limit) {
-  if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
+FetchedListing AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
+                                               uint32_t limit) {
+  if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return {*std::move(rechecked)};
   // Do not list the directory while a running mutation affects its listing, because the listing could not be stored.
   // The exception is a mutation after which recheck_listing() may still reuse the listing, such as a write inside a
   // subdirectory.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Validity::open_intent && !may_pass_recheck(dir, now)) {
-    return fail_at(ErrorCode::would_block, dir.path);
+    return {fail_at(ErrorCode::would_block, dir.path)};
   }
   const uint64_t key = ~dir.absence_id();
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
-  Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, limit);
+  FetchedListing fetched = fills_.read_ancestor(ctx, mount_, dir, limit);
+  const Result<SharedListing>& listing = fetched.entries;
   if (listing) {
     directories_.on_listed(dir.path, now);
     hints_.set(failed_recheck_key(dir), 0);
@@ -278,7 +281,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   } else {
     hints_.set(key, 0);
   }
-  return listing;
+  return fetched;
 }
 
 // --- Reads and listings ---
@@ -289,7 +292,7 @@ Absence AncestorListings::find_absence(const Context& ctx, const CachePath& targ
     return says_absent(remember(target, try_stat(target.path))) ? Absence::cached : Absence::unproven;
   }
   if (const CachedStat answer = find(ctx, target)) return says_absent(answer) ? Absence::cached : Absence::unproven;
-  return says_absent(fetch(ctx, target)) ? Absence::fetched : Absence::unproven;
+  return says_absent(fetch(ctx, target).answer) ? Absence::fetched : Absence::unproven;
 }
 
 void AncestorListings::on_not_found(const Context& ctx, const CachePath& target) {

@@ -34,6 +34,12 @@ namespace ragfs {
 // A stat result from the cache: the file's information or not_found. Empty if the backend must be called.
 using CachedStat = std::optional<Result<FileInfo>>;
 
+// The result of AncestorListings::fetch().
+struct FetchedStat {
+  CachedStat answer;
+  bool is_current = false;  // a listing that began during the call has given the answer
+};
+
 // What the listings say about a path that is about to be read.
 enum class Absence : uint8_t {
   unproven,  // the path exists, or the listings do not show whether it exists
@@ -56,7 +62,7 @@ class AncestorListings {
   CachedStat find(const Context& ctx, const CachePath& target);
   // Call this after find() has returned no answer. Lists ancestors of `target` in the backend, if that is likely to be
   // worth its cost (see the top of this file), and answers from the result.
-  CachedStat fetch(const Context& ctx, const CachePath& target);
+  FetchedStat fetch(const Context& ctx, const CachePath& target);
 
   // Call this before reading or listing `target` in the backend, to learn whether listings prove that it is absent. It
   // lists an ancestor in the backend only if an earlier call found the path absent.
@@ -96,11 +102,11 @@ class AncestorListings {
   // above `path`, so a deeper listing is needed; or the backend's listings cannot prove that `path` is absent.
   CachedStat judge(PathView path, PathView child, std::optional<FileInfo> entry) const;
   // Lists `dir`, or its nearest existing ancestor, in the backend, and answers a stat of `path` from that listing.
-  CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
+  FetchedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
   // Lists `dir` in the backend, unless that is unlikely to be worth its cost (see the top of this file). The errors
   // not_found and not_a_directory mean that `dir` is no directory. Any other error means only that no usable listing is
   // available.
-  Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
+  FetchedListing fetch_listing(const Context& ctx, PathView dir, PathView path);
   // Returns the invalidated listing of `dir` if recheck_listing() shows that it is still correct, and if it is recent
   // enough to answer for `path`.
   std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats,
@@ -112,7 +118,7 @@ class AncestorListings {
   void fetch_in_background(PathView dir, uint32_t limit);
   // Lists at most `limit` entries of `dir` in the backend. Also records how many misses must occur in the directory
   // before it is listed again.
-  Result<SharedListing> fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);
+  FetchedListing fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);
   // Records in `hints_` whether `answer` shows `target` as absent, which guides later calls. Returns `answer`.
   CachedStat remember(const CachePath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }

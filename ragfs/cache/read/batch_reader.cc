@@ -193,9 +193,12 @@ class BatchReader::StatLookups {
 
   bool contains(size_t i) const { return slots_[i].file != kNoSlot; }
   bool needs_revalidation(size_t i) const { return contains(i) && lookups_.needs_revalidation(slots_[i].file); }
+  // True if serve() has found the path missing, and the backend must confirm that.
+  bool needs_check(size_t i) const { return slots_[i].needs_check; }
 
   // Answers the stat of path `i` from the file's entry or from its parent's listing, and sets `result`. Returns false
-  // if neither can answer. May call the backend if the file's entry needs a revalidation.
+  // if neither can answer, or if the listing's answer needs a check. May call the backend if the file's entry needs a
+  // revalidation.
   bool serve(const Context& ctx, size_t i, Result<FileInfo>& result) {
     const ReadPath::Found file = lookups_.accept(ctx, slots_[i].file);
     if (file.error) {
@@ -206,7 +209,8 @@ class BatchReader::StatLookups {
       const CacheHit* const listing = lookups_.hit(slots_[i].listing);
       if (listing == nullptr) return false;
       CachedStat listed = reads_.stat_from_listing(paths_[i], *listing);
-      if (!listed) return false;
+      slots_[i].needs_check = reads_.needs_check(lookups_.target(slots_[i].file), listed);
+      if (!listed || slots_[i].needs_check) return false;
       result = *std::move(listed);
     }
     reads_.count_served_stat(file.waited);
@@ -217,6 +221,7 @@ class BatchReader::StatLookups {
   struct Slots {
     size_t file = kNoSlot;
     size_t listing = kNoSlot;
+    bool needs_check = false;
   };
 
   const MountCacheState& mount_;
@@ -256,7 +261,11 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
   // Step 3: revalidate or load the rest in parallel.
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (lookups.needs_revalidation(i) && lookups.serve(ctx, i, results[i])) return;
-    results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
+    if (lookups.needs_check(i)) {
+      results[i] = reads_.check_missing(ctx, mount_.cache_path(paths[i]));
+    } else {
+      results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
+    }
   });
   return results;
 }

@@ -6,11 +6,20 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/blocks/block_reader.h"
+#include "ragfs/locks/manager/object_lock_support.h"
 
 namespace ragfs {
 namespace {
 
 constexpr int64_t kLockedCheckNs = 2 * kNsPerSec;
+// A pseudo-version that replaces a recorded absence. It confirms no entry.
+constexpr uint64_t kHasAppeared = 0;
+
+void record_stat(const CachePath& target, uint64_t pseudo_version, const ReadStart& start) {
+  if (start.stamp.epoch == 0) return;
+  target.confirmations->add(target, ObjectKind::subtree, pseudo_version, start);
+  target.confirmations->add_check(target, pseudo_version, start);
+}
 
 bool describes_entry(const FileMeta& meta, const EnvelopeInfo& entry) {
   // A database without the triggers of RAGFS keeps a row's version if another program writes the row.
@@ -40,6 +49,54 @@ bool ContentChecker::is_checked(const CachePath& target, const CacheHit& entry) 
 bool ContentChecker::is_checked_absent(const CachePath& target) const {
   const std::optional<ReadStart> check = target.confirmations->find_check(target, Confirmations::kIsAbsent);
   return check && lasts(target, *check);
+}
+
+bool ContentChecker::is_checked_missing(const CachePath& target) const {
+  const std::optional<ReadStart> check =
+      target.confirmations->find(target, ObjectKind::subtree, Confirmations::kIsAbsent);
+  return check && lasts(target, *check) && is_checked_absent(target);
+}
+
+void ContentChecker::add_missing(const CachePath& target, const ReadStart& start) {
+  record_stat(target, Confirmations::kIsAbsent, start);
+}
+
+Result<FileInfo> ContentChecker::stat(const Context& ctx, const CachePath& target) {
+  const ReadStart start = fills_.begin_fill(target, ctx.deadline);
+  Result<FileInfo> info = stat_backend(ctx, target);
+  if (!info && info.error().code == ErrorCode::permission_denied) info = stat_by_listing(ctx, target.path);
+  if (info) {
+    record_stat(target, kHasAppeared, start);
+  } else if (info.error().code == ErrorCode::not_found && !flags_of(info).aliased) {
+    mount_.counters().add(CacheCounter::content_check);
+    add_missing(target, start);
+  }
+  return info;
+}
+
+// The stat() of an object store looks for a directory only after the file has turned out to be missing. kind_of() sends
+// both requests at once, but does not return the attributes.
+Result<FileInfo> ContentChecker::stat_backend(const Context& ctx, const CachePath& target) {
+  if (const ObjectLockSupport* const objects = mount_.object_store()) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileKind> kind, objects->kind_of(ctx, target.path));
+    if (!kind) return fail_at(ErrorCode::not_found, target.path);
+  }
+  // The outdated listing may be only in a remote provider.
+  return replies_.stat(ctx, target, Reach::provider);
+}
+
+// An access policy may allow the listing of a directory, but no request for a name in it. A stat without a cached
+// listing would list the directory and succeed, so the check must not fail either.
+Result<FileInfo> ContentChecker::stat_by_listing(const Context& ctx, PathView path) {
+  Context uncached = ctx;
+  uncached.bypass.cache = true;
+  const Result<SharedListing> listing = replies_.read_dir(uncached, mount_.cache_path(path.parent()));
+  if (!listing && !is_absence(listing.error().code)) return std::unexpected(listing.error());
+  if (listing) {
+    const auto entry = std::ranges::find(**listing, path.name(), &FileInfo::name);
+    if (entry != (*listing)->end()) return *entry;
+  }
+  return fail_at(ErrorCode::not_found, path);
 }
 
 Result<ContentChecker::Checked> ContentChecker::read(const Context& ctx, const CachePath& target,

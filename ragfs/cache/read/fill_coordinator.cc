@@ -241,16 +241,17 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountCacheSt
   return load_listing(ctx, mount, target, ticket);
 }
 
-Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount,
-                                                     const CachePath& target, size_t max_entries) {
+FetchedListing FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
+                                              size_t max_entries) {
   // Only reads with the same `max_entries` share a backend read. Otherwise a stat could join an unlimited listing, and
   // wait for all pages of a large directory.
   FlightTicket<SharedListing> ticket =
       admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mix64(max_entries));
+  const bool is_own_request = !ticket.result;
   Result<SharedListing> listing =
       load_listing(ctx, mount, target, ticket, {.max_entries = max_entries, .ignores_kind_of_absence = true});
-  if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
-  return listing;
+  if (ticket.aliased) return {fail_at(ErrorCode::not_supported, target.path)};
+  return {std::move(listing), is_own_request};
 }
 
 Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target,

@@ -54,6 +54,12 @@ struct Prefetched {
   bool filled = false;  // true if this call read the backend; false if it joined another caller's read
 };
 
+struct FetchedListing {
+  Result<SharedListing> entries;
+  // True if this call has listed the backend itself. A listing that is cached or shared may predate the call.
+  bool is_current = false;
+};
+
 class FillCoordinator {
  public:
   FillCoordinator(const CacheCoreConfig& config, const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives,
@@ -68,8 +74,7 @@ class FillCoordinator {
   // Like read_dir(), for a caller that wants to find a path below `target` in the listing.
   // Errors: those of read_dir(); not_supported if the listing is aliased or has an entry that is not
   // FileInfo::is_cacheable(); too_large if it has more than `max_entries` entries.
-  Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
-                                      size_t max_entries);
+  FetchedListing read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target, size_t max_entries);
   // Returns the invalidated listing of `target` if it can be shown to be still correct (listing_recheck.h). The caller
   // then need not call read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,

@@ -31,6 +31,11 @@ bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
   return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
 
+Result<bool> existence_of(const Result<FileInfo>& info) {
+  if (!info && !is_absence(info.error().code)) return std::unexpected(info.error());
+  return info.has_value();
+}
+
 }  // namespace
 
 // --- Files ---
@@ -330,7 +335,9 @@ bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, bool wai
 bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   if (call == ReadCall::read && mount_.checks_content(path)) return false;
   const PollingScope polling(mount_.is_polled(path));
-  if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(mount_.cache_path(path))) return false;
+  if (!may_answer_stat(ctx, path)) return false;
+  const CachePath target = mount_.cache_path(path);
+  if (!ancestors_.try_not_found(target) || (call == ReadCall::stat && !trusts_missing(target))) return false;
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
   return true;
 }
@@ -455,7 +462,9 @@ ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePat
   if (file.error && file.error->code == ErrorCode::timeout) return {std::nullopt, file.waited, file.error};
   if (file.error) return {CachedStat(std::in_place, std::unexpected(*file.error)), file.waited};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
-  return {ancestors_.find(ctx, target), file.waited};
+  FoundStat listed{ancestors_.find(ctx, target), file.waited};
+  listed.needs_check = needs_check(target, listed.answer);
+  return listed;
 }
 
 std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
@@ -474,15 +483,31 @@ Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   FoundStat cached = stat_from_cache(ctx, target);
   if (cached.failure) return std::unexpected(*std::move(cached.failure));
   if (!cached.answer) return load_stat(ctx, path);
+  if (cached.needs_check) return check_missing(ctx, target);
   count_served_stat(cached.waited);
   return *std::move(cached.answer);
+}
+
+Result<FileInfo> ReadPath::check_missing(const Context& ctx, const CachePath& target) {
+  mount_.counters().add(CacheCounter::stat_miss);
+  return checks_.stat(ctx, target);
+}
+
+CachedStat ReadPath::fetch_stat(const Context& ctx, const CachePath& target) {
+  if (!mount_.checks_content(target.path)) return ancestors_.fetch(ctx, target).answer;
+  const ReadStart start = fills_.begin_fill(target, ctx.deadline);
+  FetchedStat fetched = ancestors_.fetch(ctx, target);
+  if (!needs_check(target, fetched.answer)) return std::move(fetched.answer);
+  if (!fetched.is_current) return CachedStat(std::in_place, checks_.stat(ctx, target));
+  ContentChecker::add_missing(target, start);
+  return std::move(fetched.answer);
 }
 
 Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
   const CachePath target = mount_.cache_path(path);
   if (may_answer_stat(ctx, path)) {
-    if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
+    if (CachedStat listed = fetch_stat(ctx, target)) return *std::move(listed);
   } else if (path.is_root()) {
     // For the root, skip ReplyChecker, which compares the backend's replies with the cache. It may wait for the log,
     // and would find nothing, because no cached entry can contradict a stat of the root.
@@ -500,13 +525,14 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
   const FoundStat cached = stat_from_cache(ctx, target);
   if (cached.failure) return std::unexpected(*cached.failure);
+  if (cached.needs_check) return existence_of(check_missing(ctx, target));
   if (cached.answer) {
     count_served_stat(cached.waited);
     return cached.answer->has_value();
   }
   mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
   if (may_answer_stat(ctx, path)) {
-    if (const CachedStat listed = ancestors_.fetch(ctx, target)) return listed->has_value();
+    if (const CachedStat listed = fetch_stat(ctx, target)) return existence_of(*listed);
   }
   return replies_.exists(ctx, target);
 }

@@ -4,7 +4,8 @@
 // backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, serves it and
 // queues a background revalidation, or revalidates it before serving it. This class also counts hits and misses.
 // The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
-// If the mount checks the content of files, ContentChecker answers each read that no recent check covers.
+// If the mount checks the content of files, ContentChecker answers each read that no recent check covers. It also
+// answers each such stat of a path that the cached listings lack.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -47,6 +48,7 @@ class ReadPath {
     CachedStat answer;
     bool waited = false;
     std::optional<Error> failure = {};  // of the revalidation; a second request would only fail again
+    bool needs_check = false;           // a stat must use check_missing() instead of `answer`
   };
 
   // `prefetcher` may be nullptr.
@@ -122,6 +124,12 @@ class ReadPath {
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
     return ancestors_.stat_from_parent(path, parent_listing);
   }
+  // True if `listed`, the answer of a cached listing, is an absence that a stat may not report without check_missing().
+  bool needs_check(const CachePath& target, const CachedStat& listed) const {
+    return listed && !*listed && !trusts_missing(target);
+  }
+  // Answers such a stat from the backend. Counts the miss.
+  Result<FileInfo> check_missing(const Context& ctx, const CachePath& target);
   // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
   Result<FileInfo> load_stat(const Context& ctx, PathView path);
   // True if the cache shows that `path` is a directory, so that a mutation need not create it. An entry that needs a
@@ -167,6 +175,12 @@ class ReadPath {
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
+  bool trusts_missing(const CachePath& target) const {
+    return !mount_.checks_content(target.path) || checks_.is_checked_missing(target);
+  }
+  // Answers a stat by listing an ancestor, if that is worth its cost. The answer may be any error of the check that an
+  // absence needs.
+  CachedStat fetch_stat(const Context& ctx, const CachePath& target);
   // True if cached entries may tell this call whether `path` exists as an object of this kind.
   bool may_describe(const Context& ctx, PathView path, ObjectKind kind) const {
     return (!path.is_root() || directories_.includes_root()) && !ctx.bypass.cache && mount_.serves(path, kind);

@@ -83,17 +83,17 @@ ReplyChecker::Reply ReplyChecker::reply_of(Stamp start, const FlaggedResult<std:
   return {start, Finding::file, is_usable ? hash64(*version) : 0};
 }
 
-Result<FileInfo> ReplyChecker::stat(const Context& ctx, const CachePath& target) {
+Result<FileInfo> ReplyChecker::stat(const Context& ctx, const CachePath& target, Reach ancestors) {
   const ReadStart start = begin(ctx, target);
   Result<FileInfo> info = mount_.backend().stat(ctx, target.path);
   if (flags_of(info).aliased) return info;
   if (!info) {
     compare(ctx, target, {start.stamp, finding_of(info.error())});
   } else if (info->is_dir()) {
-    compare(ctx, target, {start.stamp, Finding::directory});
+    compare(ctx, target, {.start = start.stamp, .finding = Finding::directory, .ancestors = ancestors});
     directories_.add(target.path, *info, start.stamp, start.time_ns);
   } else {
-    compare(ctx, target, {start.stamp, Finding::file, info->version_hash});
+    compare(ctx, target, {start.stamp, Finding::file, info->version_hash, ancestors});
   }
   return info;
 }
@@ -289,7 +289,8 @@ void ReplyChecker::compare_ancestors(const Context& ctx, const CachePath& target
     const bool is_parent = child == target.path;
     const CachePath dir = mount_.cache_path(child.parent());
     dir.make_current_like(target);
-    const auto listing = peek(ctx, dir, ObjectKind::listing, is_parent ? reach_of(ctx) : Reach::memory);
+    const auto listing =
+        peek(ctx, dir, ObjectKind::listing, is_parent && ctx.bypass.cache ? Reach::provider : reply.ancestors);
     const auto view = listing ? ListingView::parse(listing->envelope.payload) : std::nullopt;
     if (!view) continue;
     const std::optional<FileInfo> listed = view->find(child.name());

@@ -33,8 +33,8 @@ class ReplyChecker {
       : mount_(mount), core_(core), directories_(directories), outside_(outside) {}
 
   // These three call the backend's method of the same name and compare its reply with the cache. stat() also adds a
-  // directory that it finds to KnownDirectories.
-  Result<FileInfo> stat(const Context& ctx, const CachePath& target);
+  // directory that it finds to KnownDirectories. `ancestors` says where it looks for the listings above the path.
+  Result<FileInfo> stat(const Context& ctx, const CachePath& target, Reach ancestors = Reach::memory);
   Result<bool> exists(const Context& ctx, const CachePath& target);
   FlaggedResult<std::string> version(const Context& ctx, const CachePath& target);
   // Calls FillCoordinator::read_dir() and compares the result with the cache.
@@ -69,6 +69,7 @@ class ReplyChecker {
     Finding finding = Finding::nothing;
     // The hash of a file's version. It is 0 if the file has no version, or if the file may be listed but not read.
     uint64_t version_hash = 0;
+    Reach ancestors = Reach::memory;  // as in stat()
   };
   // The IDs of the entries that a reply contradicts. One mark in the log forces the revalidation of all of them.
   using Objects = std::vector<ObjectId>;

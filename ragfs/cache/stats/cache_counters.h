@@ -34,7 +34,7 @@ enum class CacheCounter : uint8_t {
   prefetch_failed,     // backend reads that failed during a prefetch
   scan_requests,       // listing requests that scans have sent
   background_check,    // entries that were compared with the backend after they had been served
-  content_check,       // reads that asked the backend because of `content_revalidate_ms`, and got no new content
+  content_check,       // calls that asked the backend because of `content_revalidate_ms`, and found no change
   outside_change,      // changes by other programs that were found in an exclusive mount
   bypass,              // calls that skipped the cache: by policy, on request, or because the cache is off
   stale_record,        // entries rejected because the log has a later commit of their own path

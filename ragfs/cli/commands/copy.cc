@@ -292,7 +292,7 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
   return with_two_paths(
       session, "cp", options.from, options.to, resolve,
       [&](Instance& instance, const Context& context, PathView from, PathView to) {
-        const auto info = instance.stat_for_read(context, from);
+        const auto info = instance.fs().stat(context, from);
         if (!info) return report_path_error(session, "cp", from, info.error());
         if (info->is_dir() && !options.recursive) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));

@@ -43,7 +43,7 @@ Result<MemoryBudget::Reservation> reserve_for_read(Services& services, const Con
     return services.queue_memory.reserve(name == "messages" ? 2 * third_bytes : third_bytes, ctx.deadline);
   }
   if (!services.instance.reads_whole(path)) return nullptr;
-  RAGFS_ASSIGN_OR_RETURN(const auto info, services.instance.stat_for_read(ctx, path));
+  RAGFS_ASSIGN_OR_RETURN(const auto info, services.fs().stat(ctx, path));
   return reserve_copies(services.file_memory, ctx, info.size, 2);  // the ciphertext and the plaintext
 }
 

@@ -79,10 +79,7 @@ std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Ca
   uint64_t bytes = 0;
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!infos[i]) {
-      // The read must ask the storage for a file that only seems to be missing.
-      const bool is_final =
-          infos[i].error().code != ErrorCode::not_found || !services.instance.checks_content(paths[i]);
-      if (is_final) errors[i] = infos[i].error();
+      errors[i] = infos[i].error();
     } else if (infos[i]->is_dir()) {
       errors[i] = Error{ErrorCode::is_a_directory, std::string(paths[i].text())};
     } else if (infos[i]->size > kMaxFileBytes || bytes + infos[i]->size > kMaxBatchBytes) {

@@ -251,8 +251,6 @@ Result<TaggedFile> read_for_request(Services& services, const Call& call, const 
     if (start && start->data.size() == start->meta.size) return tag_whole(*std::move(start));
     if (!start && start.error().code != ErrorCode::io) return std::unexpected(std::move(start.error()));
   }
-  if (services.instance.checks_content(path))
-    RAGFS_RETURN_IF_ERROR(services.instance.stat_for_read(call.context, path));
   return read_tagged(fs, call.context, path);
 }
 

@@ -76,7 +76,7 @@ Result<void> open_file(Services& services, const Context& context, const Path& p
   const bool may_create = (flags & kOpenCreate) != 0;
   Context lookup = context;
   if (may_create) lookup.bypass.cache = true;  // an outdated entry must not decide whether to create
-  const auto info = may_create ? fs.stat(lookup, path) : services.instance.stat_for_read(context, path);
+  const auto info = fs.stat(lookup, path);
   const bool is_missing = !info && info.error().code == ErrorCode::not_found;
   if (is_missing && may_create) return create_on_open(fs, context, path, flags, mode);
   RAGFS_RETURN_IF_ERROR(info);
