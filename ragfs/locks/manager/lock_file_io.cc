@@ -527,9 +527,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();
   if (!must_expire) abandon_token(file, stored);
-  Error error = unreleased_lock_error(file, expiry, removed.error(), location->object_locks() != nullptr);
-  error.flags.may_apply_late = must_expire;
-  return std::unexpected(std::move(error));
+  return std::unexpected(unreleased_lock_error(file, expiry, removed.error(), location->object_locks() != nullptr));
 }
 
 }  // namespace ragfs
