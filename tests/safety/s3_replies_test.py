@@ -8,7 +8,6 @@ import re
 
 import pytest
 
-from harness import upstream
 from harness.command import PERMISSION, ragfs, succeeds, try_ragfs
 from harness.config import s3_mount
 from harness.fuse_mount import Mount
@@ -19,7 +18,6 @@ from harness.s3_faults import error_reply
 from harness.s3_proxy import Request, S3Proxy, endpoint
 from harness.server import Server
 from harness.shared_minio import minio as minio
-from harness.workers import OURS
 
 pytestmark = pytest.mark.integration
 
@@ -343,35 +341,26 @@ def test_the_mount_reports_a_lock_file_that_stays(store, denied_releases, tmp_pa
     assert shown.items() <= objects_below(store.minio, "p/d/").items()
 
 
-@pytest.mark.parametrize("is_ours", [True, False], ids=["ours", "upstream"])
-def test_the_module_reports_a_lock_file_that_stays_as_upstream_does(store, is_ours):
-    with Node(new_s3_tree(store.url), module=OURS if is_ours else upstream.directory()) as node:
+def test_the_module_only_warns_of_a_lock_file_that_stays(store):
+    with Node(new_s3_tree(store.url)) as node:
         for path in ("/local/t/f", "/local/d/old", "/local/d/gone"):
             node.call("write", path, b"old")
-        lease = node.call("pathlock_acquire_tree", {}, "/local/t")
+        outer = node.call("pathlock_acquire_tree", {}, "/local/t")
+        nested = node.call("pathlock_acquire_exact", {}, "/local/t/f", 0, outer)
         store.answer(removes_lock, DENIED)
+        node.call("pathlock_release", {}, nested)  # its DELETE may run in the background
         for call in (
+            ("pathlock_release", {}, outer),
             ("write", "/local/d/new", b"new"),
             ("mv", "/local/d/old", "/local/d/moved"),
             ("rm", "/local/d/gone"),
-            ("pathlock_release", {}, lease),
         ):
-            with pytest.raises(RuntimeError, match=f"AGFSInternalError.*{LACKS_RIGHT}" if is_ours else "lock"):
-                node.call(*call)
-        assert node.content("/local/d/new") == b"new"
-
-
-def test_the_module_reports_a_nested_lock_file_but_no_lost_delete(store):
-    with Node(new_s3_tree(store.url)) as node:
-        node.call("write", "/local/d/f", b"old")
-        outer = node.call("pathlock_acquire_tree", {}, "/local/d")
-        nested = node.call("pathlock_acquire_exact", {}, "/local/d/f", 0, outer)
-        store.answer(lambda request: removes_lock(request) and ".exact." in request.path, DENIED)
-        with pytest.raises(RuntimeError, match=LACKS_RIGHT):  # the nested DELETE may run in the background
-            node.call("pathlock_release", {}, nested)
-            node.call("pathlock_release", {}, outer)
+            logged = len(node.log())
+            node.call(*call)
+            assert re.search(f"action=lock_release_failed.*{LACKS_RIGHT}", node.log()[logged:]), call
+        assert node.names("/local/d") == {"new", "moved"}
         store.answer(removes_lock, error_reply(500, "InternalError"), times=1)
-        node.call("write", "/local/other", b"new")  # upstream would repeat the DELETE, and succeed
+        node.call("write", "/local/other", b"new")  # MinIO ignores the condition, so the DELETE is not repeated
         assert store.answered == 1
 
 
