@@ -212,6 +212,19 @@ def test_only_a_cached_absence_is_checked_and_in_one_round(watched):
     assert results == [False, True, False, False, False, False]
 
 
+@storages("sqlite")
+def test_the_former_directory_of_sessions_is_checked_only_if_it_exists(other):
+    with default_node(other.tree) as node:
+        node.call("write", NOTE, b"text")
+        node.names("/local/notes")
+        assert not any(exists(node, "/local/notes/session/chat/history", method) for method in ("stat", "stat_async"))
+        assert counter(node, "content_check") == 0
+        node.call("write", "/local/notes/session/old", b"text")
+        node.names("/local/notes/session")
+        other.create("/local/notes/session/new", b"new")
+        assert exists(node, "/local/notes/session/new")
+
+
 @pytest.mark.integration
 def test_a_stat_does_not_trust_a_listing_that_began_before_it(watched):
     has_listed, released = threading.Event(), threading.Event()

@@ -186,6 +186,19 @@ def test_an_uploaded_directory_is_reindexed(server, store):
     assert result["rebuilt_records"] > 0 and result["failed_records"] == 0
 
 
+def test_a_session_without_archives_needs_no_check_of_its_missing_files(server, proxy):
+    """OpenViking 0.5.2 looks for them in 17 places. The smallest count omits the requests of background work."""
+
+    def listings_of_context() -> int:
+        proxy.requests.clear()
+        server.call("GET", "sessions/young/context")
+        return sum(request.path.rstrip("/") == "/tree" for request in proxy.requests)
+
+    server.call("POST", "sessions", {"session_id": "young"})
+    server.call("POST", "sessions/young/messages", {"role": "user", "content": "Hello."})
+    assert min(listings_of_context() for _ in range(5)) == 0
+
+
 def test_an_import_ends_although_its_lock_file_stays(server, proxy):
     uri = f"viking://resources/{proxy.DENIED_NAME}"
     server.wait_for_task(server.start_import({"a.md": "Imported."}, uri))

@@ -31,6 +31,18 @@ bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
   return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
 
+// True if `path` is in the directory `session` of one of OpenViking's accounts, and `stat_of` shows that directory as
+// missing. Such an absence needs no check. Only OpenViking's earliest versions wrote there. Version 0.5.2 merely reads
+// there, but does so with about 17 stats in turn whenever it misses a file of a session.
+template <typename CachedStatOf>
+bool is_in_unused_session_layout(const MountCacheState& mount, PathView path, const CachedStatOf& stat_of) {
+  if (!mount.is_openviking_storage() || path.depth() <= 2) return false;
+  const PathView sessions = PathView::from_normal(path.text().substr(0, path.prefix_bytes(2)));
+  if (sessions.name() != "session") return false;
+  const CachedStat info = stat_of(sessions);
+  return info && !*info;
+}
+
 Result<bool> existence_of(const Result<FileInfo>& info) {
   if (!info && !is_absence(info.error().code)) return std::unexpected(info.error());
   return info.has_value();
@@ -337,7 +349,11 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   const PollingScope polling(mount_.is_polled(path));
   if (!may_answer_stat(ctx, path)) return false;
   const CachePath target = mount_.cache_path(path);
-  if (!ancestors_.try_not_found(target) || (call == ReadCall::stat && !trusts_missing(target))) return false;
+  if (!ancestors_.try_not_found(target)) return false;
+  const auto stat_of = [&](PathView dir) { return ancestors_.try_stat(dir); };
+  if (call == ReadCall::stat && !trusts_missing(target) && !is_in_unused_session_layout(mount_, path, stat_of)) {
+    return false;
+  }
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
   return true;
 }
@@ -463,7 +479,8 @@ ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePat
   if (file.error) return {CachedStat(std::in_place, std::unexpected(*file.error)), file.waited};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
   FoundStat listed{ancestors_.find(ctx, target), file.waited};
-  listed.needs_check = needs_check(target, listed.answer);
+  const auto stat_of = [&](PathView dir) { return ancestors_.find(ctx, mount_.cache_path(dir)); };
+  listed.needs_check = needs_check(target, listed.answer) && !is_in_unused_session_layout(mount_, target.path, stat_of);
   return listed;
 }
 
@@ -498,8 +515,12 @@ CachedStat ReadPath::fetch_stat(const Context& ctx, const CachePath& target) {
   const ReadStart start = fills_.begin_fill(target, ctx.deadline);
   FetchedStat fetched = ancestors_.fetch(ctx, target);
   if (!needs_check(target, fetched.answer)) return std::move(fetched.answer);
-  if (!fetched.is_current) return CachedStat(std::in_place, checks_.stat(ctx, target));
-  ContentChecker::add_missing(target, start);
+  const auto stat_of = [&](PathView dir) { return ancestors_.find(ctx, mount_.cache_path(dir)); };
+  if (fetched.is_current) {
+    ContentChecker::add_missing(target, start);
+  } else if (!is_in_unused_session_layout(mount_, target.path, stat_of)) {
+    return CachedStat(std::in_place, checks_.stat(ctx, target));
+  }
   return std::move(fetched.answer);
 }
 
