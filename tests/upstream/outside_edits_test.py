@@ -16,7 +16,7 @@ from harness.s3_deployed import objects_below, put_objects
 from harness.s3_proxy import DENIED, S3Proxy
 from harness.s3_servers import KEY, SECRET, running_minio
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.integration  # without the mark slow, the cases share one process and one server
 
 PREFIX = "openviking"
 ACCOUNT = f"{PREFIX}/default"
