@@ -7,14 +7,14 @@ import re
 import statistics
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
 
+from agent_turn import Conversation
 from harness.openviking_server import Api
-from openviking_rows import DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, page
+from openviking_rows import DIRECTORIES, PAGES, RESOURCES, WARM_TREE, page
 from paired import in_parallel, progress
 
-READS, MESSAGES, TURNS_PER_COMMIT = 3, 2, 10
 REMOVED_FILES, REMOVING_CLIENTS = 30, 5
 CONFLICT, LOCKED_PATH = 409, rb"(?i)path_busy|\block"
 
@@ -25,42 +25,36 @@ class Tally:
     def __init__(self, name: str, api: Api):
         self._name, self._api, self._lock = name, api, threading.Lock()
         self.outcomes = Counter()  # "ok", "conflicts" and "failed"
-        self.reads = 0
-        self.times_ms: list[float] = []
+        self.times_ms: dict[str, list[float]] = defaultdict(list)  # by the last segment of the request's path
 
-    def request(self, method: str, path: str, body: dict | None = None, /, expected: str | None = None, **query) -> int:
-        """Returns the status. A result other than `expected` counts as a failure."""
+    def request(self, method: str, path: str, body: dict | None = None, /, is_right=lambda _: True, **query) -> int:
+        """Returns the status. A result that is_right() rejects counts as a failure."""
         start_s = time.perf_counter()
         status, text = self._api.request(method, path, body, **query)
         took_ms = (time.perf_counter() - start_s) * 1000
-        is_ok = status == 200 and json.loads(text)["status"] == "ok" and expected in (None, json.loads(text)["result"])
+        is_ok = status == 200 and json.loads(text)["status"] == "ok" and is_right(json.loads(text).get("result"))
         is_conflict = status == CONFLICT and re.search(LOCKED_PATH, text)
         outcome = "ok" if is_ok else "conflicts" if is_conflict else "failed"
         if outcome == "failed":
             progress(f"{self._name}: {method} {path}: {status} {text[:300]!r}")
         with self._lock:
             self.outcomes[outcome] += 1
-            self.times_ms.append(took_ms)
+            self.times_ms[path.rpartition("/")[2]].append(took_ms)
         return status
 
     def read(self, directory: int, number: int) -> None:
         uri = f"{RESOURCES}/{WARM_TREE}/d{directory:02}/p{number}.md"
-        self.request("GET", "content/read", expected=page(directory, number), uri=uri)
-        with self._lock:
-            self.reads += 1
+        self.request("GET", "content/read", is_right=lambda text: text == page(directory, number), uri=uri)
 
 
 class Agents:
-    """Agents with a session and a directory each. An agent sends its next request when it has the reply to the last."""
+    """Agents of one user, each with a session. An agent sends its next request when it has the reply to the last."""
 
-    def __init__(self, name: str, api: Api, count: int):
+    def __init__(self, name: str, api: Api, sessions: list[str]):
         self._api, self.tally = api, Tally(name, api)
-        self._turns = [itertools.count(agent) for agent in range(count)]  # offset, so that they do not commit together
-        create_session(api, "first")  # also creates the user's directories
-        for agent in range(count):
-            create_session(api, f"agent{agent}")
+        self._conversations = [Conversation(api, session, number) for number, session in enumerate(sessions)]
+        self.run(len(sessions), lambda: True)  # one turn of each session
         self.read_all()
-        self._take_turn(0, TURNS_PER_COMMIT - 1, "first")  # makes the server import the code of each request
 
     def read_all(self) -> None:
         for directory, number in itertools.product(range(DIRECTORIES), range(PAGES)):
@@ -71,12 +65,18 @@ class Agents:
 
         def work(agent: int) -> float:
             for done in itertools.count(1):
-                self._take_turn(agent, next(self._turns[agent]), f"agent{agent}")
+                self._take_turn(agent)
                 if is_over():
                     return done / (time.monotonic() - start_s)
 
         start_s = time.monotonic()
         return sum(in_parallel(work, range(count)))
+
+    def time_ms(self, request: str) -> float:
+        """Has the first agent send a "recall" or a "batch"."""
+        start_s = time.perf_counter()
+        self._send(0, request)
+        return (time.perf_counter() - start_s) * 1000
 
     def write_files(self, directory: str) -> list[str]:
         """Writes a directory for remove_files(), and returns the URIs of its files."""
@@ -118,12 +118,13 @@ class Agents:
             times_ms.append((time.perf_counter() - start_s) * 1000)
         return statistics.median(times_ms)
 
-    def _take_turn(self, agent: int, number: int, session: str) -> None:
-        for _ in range(READS):
-            self.tally.read(random.randrange(DIRECTORIES), random.randrange(PAGES))
-        for role in ("user", "assistant")[:MESSAGES]:
-            self.tally.request("POST", f"sessions/{session}/messages", {"role": role, "content": f"Turn {number}."})
-        if number % TURNS_PER_COMMIT == TURNS_PER_COMMIT - 1:
-            self.tally.request("POST", f"sessions/{session}/commit", {})
-            note = {"uri": f"{RESOURCES}/{session}/n{number}.md", "content": page(agent, number), "mode": "create"}
-            self.tally.request("POST", "content/write", note)
+    def _take_turn(self, agent: int) -> None:
+        for request in ("recall", "batch"):
+            self._send(agent, request)
+
+    def _send(self, agent: int, request: str) -> None:
+        conversation = self._conversations[agent]
+        if request == "recall":
+            self.tally.request("POST", *conversation.next_recall(), is_right=conversation.is_complete_recall)
+        else:
+            self.tally.request("POST", *conversation.next_batch(), is_right=conversation.is_complete_batch)

@@ -5,9 +5,11 @@ import os
 import re
 import shutil
 import tempfile
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent_turn import ACCOUNT, API_KEYS, FIRST_SESSION, USER, create_account, prepare_user
 from delayed_s3 import LATENCY_MS, DelayedBucket
 from harness.cache_clusters import new_site
 from harness.config import HITS, agfs_config, write_config
@@ -18,7 +20,7 @@ from harness.openviking_server import Api
 from harness.production_guide import DISK, REPLICAS, S3, VARIABLES, WITH_MODULE_FILE, headers_of, set_up_files
 from harness.redis_server import RedisServer
 from openviking_rows import WARM_TREE
-from openviking_servers import RESOURCES_PATH, UPSTREAM_CACHEFS, UPSTREAM_TUNING, BenchServer, redis_section
+from openviking_servers import UPSTREAM_CACHEFS, UPSTREAM_TUNING, BenchServer, redis_section
 
 
 @dataclass(frozen=True)
@@ -64,6 +66,8 @@ class Deployment(contextlib.ExitStack):
         super().__init__()
         self.name, self._variant, self._home, self._resources = name, VARIANTS[name], work / name, resources
         self._proxy, self.failed_jobs = None, 0
+        self._has_gateway = self._variant.heading == REPLICAS  # which has the root key, and names the user in headers
+        self._account, self._user = ("default", "default") if self._has_gateway else (ACCOUNT, USER)
 
     def start(self) -> None:
         variant, redis = self._variant, self.enter_context(RedisServer())
@@ -77,6 +81,8 @@ class Deployment(contextlib.ExitStack):
             del settings["server"]["executor_threads"]
         self.executor_threads = settings["server"].get("executor_threads")  # None selects OpenViking's default
         settings |= self.enter_context(FakeModels()).settings()
+        if not self._has_gateway:
+            settings["server"] |= API_KEYS
         storage = settings["storage"]
         if variant.is_plain:
             del storage["agfs"]["backups"]
@@ -87,7 +93,7 @@ class Deployment(contextlib.ExitStack):
         if variant.heading == REPLICAS:
             storage["skip_process_lock"] = True  # as a real replica's remote vector store does
         if variant.heading == DISK:
-            shutil.copytree(self._resources, Path(storage["workspace"], "viking", RESOURCES_PATH))
+            shutil.copytree(self._resources, Path(storage["workspace"], "viking", self._account, "resources"))
         if self.name == "memfs":
             storage["agfs"] = {"backend": "memory", "pathlock": storage["agfs"]["pathlock"]}
         variables = VARIABLES if variant.is_plain else WITH_MODULE_FILE
@@ -100,9 +106,16 @@ class Deployment(contextlib.ExitStack):
                 self.server.folder / "ragfs.yaml", agfs_config(cache=cache | {"coordination": log}) | {"python": HITS}
             )
         self.server.start()
-        self.api = Api(self.server.port, headers_of(settings))
+        self.api = Api(self.server.port, headers_of(settings)) if self._has_gateway else create_account(self.server)
         if self.name == "memfs":
-            self.server.command("load", str(self._resources), f"/local/{RESOURCES_PATH}")
+            self.server.command("load", str(self._resources), f"/local/{self._account}/resources")
+
+    def prepare_sessions(self, count: int) -> list[str]:
+        """Returns the sessions' names. They are copies, because their commits would take minutes."""
+        prepare_user(self.api)
+        names = [f"agent{number}" for number in range(count)]
+        self.server.command("copy_session", f"/local/{self._account}/user/{self._user}/sessions", FIRST_SESSION, *names)
+        return names
 
     @contextlib.contextmanager
     def delayed(self, latency_ms: int = LATENCY_MS):
@@ -118,6 +131,12 @@ class Deployment(contextlib.ExitStack):
         """The number of S3 requests so far for the files that the agents read."""
         return sum(f"/{WARM_TREE}/" in request.text for request in self._proxy.requests) if self._proxy else 0
 
+    def s3_counts(self) -> Counter:
+        """The S3 requests and the new connections so far."""
+        return (
+            Counter(requests=len(self._proxy.requests), connects=self._proxy.connections) if self._proxy else Counter()
+        )
+
     def cpu_s(self) -> float:
         """The user and system time of the server's process."""
         fields = Path(f"/proc/{self.server.process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -130,11 +149,10 @@ class Deployment(contextlib.ExitStack):
         home = self.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm"))  # a real store has disks of its own
         bucket = self.enter_context(DelayedBucket(Path(home)))
         bucket.upload(self._resources, "template")
-        bucket.clone("template", f"prod/{RESOURCES_PATH}")
+        bucket.clone("template", f"prod/{self._account}/resources")
         if self._variant.heading == REPLICAS:
             bucket.set_object("prod/.ragfs-s3-takeover", b"")  # the upgrade period has ended
-        self._proxy = bucket.proxy()
-        self._proxy.latency_ms = 0
+        self._proxy = bucket.proxy(latency_ms=0)
 
     def _environment(self) -> Environment:
         environment = Environment(self._home / "venv")

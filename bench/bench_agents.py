@@ -11,23 +11,26 @@ import signal
 import statistics
 import tempfile
 import time
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import openviking_rows
+from agent_turn import PAUSE_S
 from agents_load import Agents
 from agents_servers import VARIANTS, Deployment
-from delayed_s3 import LATENCY_MS
+from delayed_s3 import CONNECTIONS, LATENCY_MS
 from harness.engine_servers import private_network
 from harness.openviking_environment import Environment
 from harness.support import ROOT, run
 from paired import in_parallel, print_table, print_targets, progress
 
-PARTS = ("load", "slow_store", "removals", "inline", "local_pass")
-TARGET_AGENTS, SLOW_LATENCY_MS = 16, 250
+PARTS = ("load", "paused", "slow_store", "removals", "inline", "local_pass")
+TARGET_AGENTS, MANY_AGENTS, SLOW_LATENCY_MS = 16, 64, 250
 SLOW_STORE_SERVERS = ("s3_lock_files", "s3")
 REMOVAL_SERVERS = ("disk", "disk_default", "disk_upstream", "s3_lock_files", "replica")
-# The rounds of a row, the seconds of a pass, and the seconds after which no further round starts.
-QUICK_ROWS, FULL_ROW = {1: (2, 3, 60), TARGET_AGENTS: (5, 5, 220), 64: (2, 8, 60)}, (7, 15, 900)
+QUICK_PASSES, FULL_PASSES = 3, 7
+QUICK_PASS_S, FULL_PASS_S = {1: 3, TARGET_AGENTS: 8}, 15  # other numbers of agents always get the full length
 # Each ratio is the rate of the first server divided by the rate of the second in the same round.
 RATIOS = {
     "default_over_upstream": ("s3_default", "s3_upstream_default"),
@@ -42,6 +45,8 @@ RATIOS = {
     "disk_over_upstream": ("disk_default", "disk_upstream"),
 }
 TARGETS = {
+    "connects_per_turn": "<= 1",
+    "turns_64_over_16": ">= 0.95",
     "lock_files_over_memory": ">= 0.5",
     "replica_over_single": ">= 0.8",
     "removal_conflicts": "<= 1",
@@ -81,38 +86,67 @@ def check_upstream_cache(site: Deployment, agents: Agents) -> None:
     assert site.warm_tree_requests() == earlier_requests, f"{site.name}: the Redis cache does not answer repeated reads"
 
 
-def measure_load(group: Group, count: int, quick: bool) -> dict:
-    """The CPU time includes the background jobs that the requests cause. A row of slow turns has fewer rounds."""
-    rounds, pass_s, row_s = QUICK_ROWS.get(count, QUICK_ROWS[TARGET_AGENTS]) if quick else FULL_ROW
-    rates, cpu_s = {site: [] for site in group}, dict.fromkeys(group, 0.0)
-    earlier_requests = {site: site.warm_tree_requests() for site in group}
-    for agents in group.values():
+@dataclass
+class Passes:
+    """The passes of one server with one number of agents. The costs include the background jobs that they cause."""
+
+    rates: list[float] = field(default_factory=list)
+    times_ms: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
+    costs: Counter = field(default_factory=Counter)
+
+    def add(self, site: Deployment, agents: Agents, count: int, seconds: float) -> None:
         agents.tally.times_ms.clear()
-        agents.tally.reads = 0
-    row_end_s = time.monotonic() + row_s
-    for _ in range(rounds):
-        for site, agents in shuffled(group):
-            before_s, end_s = site.cpu_s(), time.monotonic() + pass_s
-            with site.delayed():
-                rates[site].append(round(agents.run(count, lambda: time.monotonic() > end_s), 3))
-            cpu_s[site] += site.cpu_s() - before_s
-        if time.monotonic() > row_end_s:
-            break
-    rows = {}
-    for site, agents in group.items():
-        percentiles = statistics.quantiles(agents.tally.times_ms, n=100, method="inclusive")
-        low, median, high = quartiles(rates[site])
-        rows[site.name] = {
+        self.costs.subtract(site.s3_counts(), cpu_s=site.cpu_s())
+        end_s = time.monotonic() + seconds
+        with site.delayed():
+            self.rates.append(round(agents.run(count, lambda: time.monotonic() > end_s), 3))
+        self.costs.update(site.s3_counts(), cpu_s=site.cpu_s())
+        self.costs["rss_mib"] = site.resident_mib()
+        for request, times_ms in agents.tally.times_ms.items():
+            self.times_ms[request] += times_ms
+
+    def row(self) -> dict:
+        recalls_ms, batches_ms = self.times_ms["search"], self.times_ms["batch"]
+        low, median, high = quartiles(self.rates)
+        return {
             "turns_per_s": median,
             "spread": [low, high],
-            "median_ms": round(percentiles[49], 1),
-            "p99_ms": round(percentiles[98]),
-            "cpu_ms": round(1000 * cpu_s[site] / len(agents.tally.times_ms), 1),
-            "rss_mib": site.resident_mib(),
-            "s3_per_read": round((site.warm_tree_requests() - earlier_requests[site]) / agents.tally.reads, 2),
-            "rounds": rates[site],
+            "recall_ms": round(statistics.median(recalls_ms), 1),
+            "batch_ms": round(statistics.median(batches_ms), 1),
+            "p99_ms": round(statistics.quantiles(recalls_ms + batches_ms, n=100, method="inclusive")[98]),
+            "cpu_ms_per_turn": round(1000 * self.costs["cpu_s"] / len(batches_ms), 1),
+            "s3_per_turn": round(self.costs["requests"] / len(batches_ms), 1),
+            "connects_per_turn": round(self.costs["connects"] / len(batches_ms), 2),
+            "rss_mib": self.costs["rss_mib"],
+            "rounds": self.rates,
         }
-    return rows
+
+
+def measure_load(group: Group, options) -> dict[int, dict]:
+    """The numbers of agents alternate too, so that a change of the machine's speed affects all of them."""
+    passes = {count: {site: Passes() for site in group} for count in options.agents}
+    for number in range(options.passes):
+        for count in options.agents:
+            progress(f"{count} agents, pass {number + 1} of {options.passes}")
+            seconds = QUICK_PASS_S.get(count, FULL_PASS_S) if options.quick else FULL_PASS_S
+            for site, agents in shuffled(group):
+                passes[count][site].add(site, agents, count, seconds)
+    return {count: {site.name: one.row() for site, one in by_site.items()} for count, by_site in passes.items()}
+
+
+def measure_paused(group: Group, passes: int) -> dict:
+    """The servers pause together, before the recall of one agent and again before its batch."""
+    times_ms = {site.name: {"recall": [], "batch": []} for site in group}
+    for request in ("recall", "batch") * passes:
+        progress(f"pausing for {PAUSE_S} s before a {request}")
+        time.sleep(PAUSE_S)
+        for site, agents in shuffled(group):
+            with site.delayed():
+                times_ms[site.name][request].append(agents.time_ms(request))
+    return {
+        name: {f"{request}_ms": round(statistics.median(values), 1) for request, values in row.items()}
+        for name, row in times_ms.items()
+    }
 
 
 def measure_slow_store(site: Deployment, agents: Agents) -> dict:
@@ -175,8 +209,10 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
     with contextlib.ExitStack() as stack:
         sites = [stack.enter_context(Deployment(name, work, work / "resources")) for name in names]
         in_parallel(Deployment.start, sites)
-        count = max(*options.agents, TARGET_AGENTS)
-        group = dict(zip(sites, in_parallel(lambda site: Agents(site.name, site.api, count), sites), strict=True))
+        count = max(*options.agents, TARGET_AGENTS if "slow_store" in options.parts else 1)
+        progress(f"preparing the user and {count} sessions")
+        prepared = in_parallel(lambda site: Agents(site.name, site.api, site.prepare_sessions(count)), sites)
+        group = dict(zip(sites, prepared, strict=True))
         threads = {site.executor_threads for site in sites if not VARIANTS[site.name].has_default_threads}
         assert len(threads) <= 1, "the compared servers need equal executor_threads"
         for site, agents in group.items():
@@ -184,12 +220,14 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
             result["executor_threads"][site.name] = site.executor_threads
             if VARIANTS[site.name].has_upstream_cache:
                 check_upstream_cache(site, agents)
-        for site, agents in group.items():  # first, because a commit gets slower with the history of its session
+        if "load" in options.parts:  # first, so that all servers have sessions of the same length
+            for count, rows in measure_load(group, options).items():
+                result["load"].setdefault(str(count), {}).update(rows)
+        if "paused" in options.parts:
+            result["paused"] |= measure_paused(group, options.passes)
+        for site, agents in group.items():
             if "slow_store" in options.parts and site.name in SLOW_STORE_SERVERS:
                 result["slow_store"][site.name] = measure_slow_store(site, agents)
-        for count in options.agents if "load" in options.parts else []:
-            progress(f"{count} agents")
-            result["load"].setdefault(str(count), {}).update(measure_load(group, count, options.quick))
         if "removals" in options.parts:
             progress("removals")
             removing = {site: agents for site, agents in group.items() if site.name in REMOVAL_SERVERS}
@@ -218,11 +256,18 @@ def summarize(result: dict) -> dict:
         if set(pair) <= set(rows):
             low, summary[key], high = quartiles([a / b for a, b in zip(*(rows[name]["rounds"] for name in pair))])
             spread[key] = [low, high]
+    if many := result["load"].get(str(MANY_AGENTS), {}).get("s3_default"):
+        summary["connects_per_turn"] = many["connects_per_turn"]
+        if few := rows.get("s3_default"):
+            ratios = [a / b for a, b in zip(many["rounds"], few["rounds"], strict=True)]
+            low, summary["turns_64_over_16"], high = quartiles(ratios)
+            spread["turns_64_over_16"] = [low, high]
     return summary | {"spread": spread}
 
 
 def print_result(result: dict, summary: dict) -> None:
-    tables = {f"Agents: {count}; times and CPU per request": rows for count, rows in result["load"].items()} | {
+    tables = {f"Agents: {count}": rows for count, rows in result["load"].items()} | {
+        f"One agent after {PAUSE_S} s": result["paused"],
         f"A cached read without and with {TARGET_AGENTS} agents, at {SLOW_LATENCY_MS} ms": result["slow_store"],
         "Conflicts when five clients remove 30 files of one directory": result["removals"],
         "Cached reads that need no thread, beside one agent": result["inline"],
@@ -244,9 +289,11 @@ def parse_options():
     )
     parser.add_argument("--quick", action="store_true", help="shorter passes, and no engines")
     parser.add_argument("--servers", nargs="*", choices=VARIANTS, metavar="NAME", help="only these; engines need root")
-    parser.add_argument("--agents", nargs="+", type=int, default=[1, TARGET_AGENTS, 64], metavar="COUNT")
+    parser.add_argument("--agents", nargs="+", type=int, default=[1, TARGET_AGENTS, MANY_AGENTS], metavar="COUNT")
+    parser.add_argument("--passes", type=int, help=f"instead of {FULL_PASSES}, or {QUICK_PASSES} with --quick")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     options = parser.parse_args()
+    options.passes = options.passes or (QUICK_PASSES if options.quick else FULL_PASSES)
     if options.servers is None:
         options.servers = [name for name, variant in VARIANTS.items() if not (variant.engine and options.quick)]
     return options
@@ -270,7 +317,7 @@ def main() -> None:
             result["local_pass"] = measure_local_pass(work)
     summary = summarize(result)
     print_result(result, summary)
-    print(json.dumps({"bench": "agents", **summary, "s3_latency_ms": LATENCY_MS, **result}))
+    print(json.dumps({"bench": "agents", **summary, "s3_latency_ms": LATENCY_MS, **CONNECTIONS, **result}))
 
 
 if __name__ == "__main__":

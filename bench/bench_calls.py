@@ -2,7 +2,8 @@
 # Times each method that our module owns against upstream's, on a disk and on S3, and prints the slowest rows first.
 """A ratio is upstream's time over ours. Upstream never syncs, so the ratio of a write on a disk is that of
 `durability: none`, and the default stands beside it. A cold call is the first of a new process; the kernel's page cache
-is warm. calls_scenarios.py has the work of each row.
+is warm. calls_scenarios.py has the work of each row. On S3, ours has `content_revalidate_ms: 60000`, except in the rows
+of `s3_defaults`.
 """
 
 import argparse
@@ -14,15 +15,17 @@ import statistics
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import calls_scenarios
 from calls_scenarios import DIRECTORY_FILES, Scenario
-from calls_sites import RESOURCES, SiteProcess, import_openviking
-from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, into_rounds
+from calls_sites import CPU_STEP, RESOURCES, SiteProcess, import_openviking
+from delayed_s3 import BUCKET, CONNECTIONS, LATENCY_MS, DelayedBucket, into_rounds
 from harness import upstream, write_syscalls
 from harness.config import HITS, write_config
 from harness.delaying_proxy import Request
@@ -49,6 +52,7 @@ KEYS = {
     "queue_size": ("disk.queue.size", ">= 1"),
     "hit_vs_uncached": ("disk.read.1KB", ""),
 }
+PAUSED_WRITE_KEY, PAUSED_WRITE_ROW = "paused_write_cpu_over_upstream", f"s3_defaults.paused_write.{CPU_STEP}"
 
 
 def summarize(samples: dict[str, Samples]) -> dict[str, Any]:
@@ -75,13 +79,16 @@ def measure(scenario: Scenario, sites: dict[str, SiteProcess], rounds: int, logs
     names = [name for name in sites if scenario.writes or name != "unsynced"]
     samples: dict[str, dict[str, Samples]] = defaultdict(lambda: {name: Samples() for name in names})
     s3_rounds: dict[str, dict[str, int]] = defaultdict(dict)
+    for name in names if scenario.pause_s else []:
+        sites[name].play(scenario.play, scenario.arguments)
     for _ in range(rounds):
+        time.sleep(scenario.pause_s)
         for name in random.sample(names, len(names)):
             if scenario.cold:
                 sites[name].stop()
             for step, intervals in sites[name].play(scenario.play, scenario.arguments).items():
                 samples[step][name].rounds_s.append(statistics.median(end - start for start, end in intervals) / 1e9)
-                if logs:
+                if logs and step != CPU_STEP:
                     key = "upstream_rounds" if name == "upstream" else "rounds"
                     s3_rounds[step][key] = rounds_during(logs[name], intervals[-1])
     return {f"{scenario.name}.{step}".rstrip("."): summarize(samples[step]) | s3_rounds[step] for step in samples}
@@ -123,7 +130,7 @@ def measure_disk(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
     return rows
 
 
-def measure_s3(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
+def measure_s3(work: Path, scenarios: list[Scenario], rounds: int, has_defaults: bool = False) -> Rows:
     sites, logs = {}, {}
     calls_scenarios.write_sized_files(work / "sized")
     calls_scenarios.write_directory(work / "directory")
@@ -137,13 +144,14 @@ def measure_s3(work: Path, scenarios: list[Scenario], rounds: int) -> Rows:
             proxy = bucket.proxy()
             s3 = {"bucket": BUCKET, "prefix": name, "endpoint": proxy.endpoint, "region": "us-east-1"}
             (work / name).mkdir()
-            write_config(work / name / "ragfs.yaml", {"python": HITS})
+            if not has_defaults:
+                write_config(work / name / "ragfs.yaml", {"python": HITS})
             sites[name] = SiteProcess(
                 module, work / name, REPEATS["s3"], s3 | {"access_key": KEY, "secret_key": SECRET}
             )
             proxy.is_delaying = sites[name].is_timing
             logs[name] = proxy.requests
-        return measure_all("s3", scenarios, sites, rounds, logs)
+        return measure_all("s3_defaults" if has_defaults else "s3", scenarios, sites, rounds, logs)
 
 
 def compare_syscalls() -> dict[str, Any]:
@@ -163,6 +171,8 @@ def headline(rows: Rows) -> dict[str, Any]:
         key: min((row["ratio"] for name, row in rows.items() if fnmatch(name, pattern)), default=None)
         for key, (pattern, _) in KEYS.items()
     }
+    paused = rows.get(PAUSED_WRITE_ROW)
+    keys[PAUSED_WRITE_KEY] = round(paused["us"] / paused["upstream_us"], 2) if paused else None
     keys["rows_behind"] = sum(row["ratio"] < 1 for row in rows.values())
     return keys
 
@@ -178,16 +188,17 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run calls", description=__doc__)
     parser.add_argument("--quick", action="store_true", help=f"fewer rounds, and {QUICK_S3_TREE} files on S3")
     parser.add_argument("--only", nargs="+", metavar="PATTERN", help="such as 'disk.*' or 's3.async'")
-    parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 3 on a disk and 1 on S3")
+    parser.add_argument("--rounds", type=int, help="instead of 11, or with --quick 1 for s3 and 3 for the others")
     parser.add_argument("--list", action="store_true", help="print the scenarios that --only selects from")
     return parser.parse_args()
 
 
 def main() -> None:
     options = parse_options()
-    plans = {
+    plans: dict[str, tuple[Callable[..., Rows], Iterator[Scenario], int]] = {
         "disk": (measure_disk, calls_scenarios.on_a_disk(LARGE_TREE), 3),
         "s3": (measure_s3, calls_scenarios.on_any_storage(QUICK_S3_TREE if options.quick else LARGE_TREE), 1),
+        "s3_defaults": (partial(measure_s3, has_defaults=True), calls_scenarios.on_s3_with_defaults(), 3),
     }
     selected = {
         storage: [one for one in scenarios if any(fnmatch(f"{storage}.{one.name}", p) for p in options.only or ["*"])]
@@ -210,8 +221,8 @@ def main() -> None:
     syscalls = {} if options.only else compare_syscalls()
     keys = headline(rows)
     targets = {key: target for key, (_, target) in KEYS.items()}
-    print_targets(keys, targets | {"rows_behind": f"of {len(rows)}"})
-    print(json.dumps({"bench": "calls", **keys, **syscalls, "s3_latency_ms": LATENCY_MS, "rows": rows}))
+    print_targets(keys, targets | {PAUSED_WRITE_KEY: "<= 1.3", "rows_behind": f"of {len(rows)}"})
+    print(json.dumps({"bench": "calls", **keys, **syscalls, "s3_latency_ms": LATENCY_MS, **CONNECTIONS, "rows": rows}))
 
 
 if __name__ == "__main__":

@@ -24,11 +24,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from delayed_s3 import BUCKET, CONNECTIONS, CREDENTIALS, LATENCY_MS, DelayedBucket
 from harness.cache_clusters import CLUSTERS, new_site
 from harness.demo_nodes import Files, Node
 from harness.engine_servers import private_network
 from paired import print_table, progress
+from store_tls import trust_variables
 
 CASES = [f"{provider}_{fault}" for provider in CLUSTERS for fault in ("killed", "stopped", "late")]
 READS_PER_S, REWRITTEN_FILES, RETURN_S = 10, 12, 10
@@ -68,7 +69,7 @@ def measure(case: str, bucket: DelayedBucket, seconds: int) -> dict:
     provider, fault = case.split("_")
     with new_site() as site, ThreadPoolExecutor(4) as threads:
         proxy = bucket.proxy()
-        site.variables |= CREDENTIALS
+        site.variables |= CREDENTIALS | trust_variables()
         s3 = {"bucket": BUCKET, "prefix": case, "endpoint": proxy.endpoint}
         site.mount = {"path": "/", "type": "s3fs", "exclusive": True, "s3": s3}
         files, rewritten = site.add_files(seconds * READS_PER_S), site.add_files(REWRITTEN_FILES)
@@ -126,7 +127,7 @@ def main() -> None:
         result["from_backend"] = max(shares)
     for key, value in result.items():
         print(f"{key:28}{value:>8}  target <= {TARGETS[key]}")
-    print(json.dumps({"bench": "degraded", **result, "cases": rows}))
+    print(json.dumps({"bench": "degraded", **result, **CONNECTIONS, "cases": rows}))
 
 
 if __name__ == "__main__":

@@ -52,6 +52,7 @@ import threading
 import time
 from pathlib import Path
 
+from delayed_s3 import CONNECTIONS
 from fleet_server import real_server
 from fleet_sessions import CONCURRENT_SESSIONS, TURN_INTERVAL_S, plan_turns, user_key_at
 from fleet_storage import LATENCY_S, PREFIX, UNDELAYED_CLIENT, Bucket, DelayedDatabase, dollars_per_month, key_at
@@ -339,7 +340,7 @@ def main() -> None:
     for row in FLEET_ROWS:
         if row.key in summary:
             print(f"{row.key:30}{summary[row.key]:>9}")
-    print(json.dumps({"bench": "fleet", "keys": options.keys, "files": options.files, **summary}))
+    print(json.dumps({"bench": "fleet", "keys": options.keys, "files": options.files, **CONNECTIONS, **summary}))
 
 
 if __name__ == "__main__":

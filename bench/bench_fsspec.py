@@ -25,7 +25,7 @@ from typing import Any
 
 import fsspec
 
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from delayed_s3 import BUCKET, CONNECTIONS, CREDENTIALS, LATENCY_MS, DelayedBucket
 from fsspec_requests import TARGETS, measure_requests
 from harness.command import succeeds
 from harness.config import HITS
@@ -143,7 +143,7 @@ def measure(rounds: int, direct_endpoint: str) -> None:
     for number in range(rounds):
         progress(f"round {number + 1} of {rounds}")
         times.append(measure_round(f"round{number}"))
-    result: dict[str, Any] = {"s3_latency_ms": LATENCY_MS, "rounds": rounds, "spread": {}}
+    result: dict[str, Any] = {"s3_latency_ms": LATENCY_MS, **CONNECTIONS, "rounds": rounds, "spread": {}}
     summarize("cold", "cold_over_s3fs", [cold for cold, _ in times], ("s3fs",), result)
     summarize("warm", "warm_over_best_peer", [warm for _, warm in times], ("s3fs", "filecache"), result)
 
@@ -179,8 +179,9 @@ def main() -> None:
             for number in range(rounds):
                 bucket.clone("files", f"round{number}")
             # The clients get their own process, so that they do not share the GIL with the proxy.
-            inherited = {name: os.environ[name] for name in ("PATH", "RAGFS_BUILD_DIR") if name in os.environ}
             own = {"HOME": folder, "AWS_ENDPOINT_URL": bucket.proxy().endpoint}
+            names = ("PATH", "RAGFS_BUILD_DIR", "AWS_CA_BUNDLE")  # the proxy has set the last one
+            inherited = {name: os.environ[name] for name in names if name in os.environ}
             command = [sys.executable, __file__, "--client", bucket.endpoint, *sys.argv[1:]]
             subprocess.run(command, env=inherited | CREDENTIALS | worker_env() | own, check=True)
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import paired
-from delayed_s3 import BUCKET, CREDENTIALS, DelayedBucket
+from delayed_s3 import BUCKET, CONNECTIONS, DelayedBucket, clean_environment
 from harness.command import PROGRAM
 from harness.server import Server
 from harness.support import run
@@ -73,9 +73,8 @@ def compare_server(work: Path, rounds: int) -> dict:
         bucket.upload(work / "part", "part")
         for part in (work / "tree").iterdir():
             bucket.clone("part", f"served/{part.name}")
-        variables = {**CREDENTIALS, "HOME": work, "AWS_ENDPOINT_URL": bucket.endpoint}
-        clean_environment = ["env", "-i", *(f"{name}={value}" for name, value in variables.items())]
-        with Server.of("--root", f"s3://{BUCKET}/served", prefix=clean_environment) as server:
+        launcher = clean_environment(work, AWS_ENDPOINT_URL=bucket.proxy(latency_ms=0).endpoint)
+        with Server.of("--root", f"s3://{BUCKET}/served", prefix=launcher) as server:
 
             def search(pattern: str, path: str = "/") -> list[str]:
                 reply = server.fetch("/api/v1/grep", {"path": path, "pattern": pattern, "recursive": True})
@@ -84,7 +83,7 @@ def compare_server(work: Path, rounds: int) -> dict:
             paired.progress("filling the cache")
             for part in (work / "tree").iterdir():  # one request for all could exceed the server's timeout
                 search(PATTERNS["literal"], f"/{part.name}")
-            return compare("cached", search, work / "tree", rounds)
+            return compare("cached", search, work / "tree", rounds) | CONNECTIONS
 
 
 def main() -> None:

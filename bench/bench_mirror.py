@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from delayed_s3 import LATENCY_MS, DelayedBucket
+from delayed_s3 import CONNECTIONS, LATENCY_MS, DelayedBucket
 from harness.mirrored import Directory, Process
 from harness.support import ROOT
 from mirror_bulk import PARTS, s3_parameters, with_worst
@@ -76,8 +76,8 @@ def measure_lag(mirrored: Process, proxy, seconds: int) -> dict:
 
 def measure_writing(bucket: DelayedBucket, quick: bool) -> dict:
     rounds, seconds = (12, 20) if quick else (60, 120)
+    proxy = bucket.proxy()  # first, so that the processes inherit the trust in its certificate
     with Process() as mirrored, Process() as plain:
-        proxy = bucket.proxy()
         parameters = s3_parameters(proxy.endpoint, "backup")
         mirrored.mount(Directory(), SimpleNamespace(name="b", plugin="s3fs", encrypted=False, parameters=parameters))
         plain.mount(Directory())
@@ -106,7 +106,11 @@ def main() -> None:
         for key, value in measured.items():
             print(f"{key:36}{value}", flush=True)
         result |= measured
-    print(json.dumps({"writes_per_second": WRITES_PER_SECOND, "latency_ms": LATENCY_MS, **with_worst(result)}))
+    print(
+        json.dumps(
+            {"writes_per_second": WRITES_PER_SECOND, "latency_ms": LATENCY_MS, **CONNECTIONS, **with_worst(result)}
+        )
+    )
 
 
 if __name__ == "__main__":

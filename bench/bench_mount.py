@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import paired
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment
+from delayed_s3 import BUCKET, CONNECTIONS, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment
 from harness.command import PROGRAM
 from harness.config import HITS_OPTION
 from harness.fuse_mount import detach, mounts_at
@@ -245,6 +245,7 @@ def main() -> None:
                 "files": options.files,
                 "large_mib": options.large_mib,
                 "s3_latency_ms": LATENCY_MS,
+                **CONNECTIONS,
                 **result,
             }
         )

@@ -17,8 +17,10 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from delayed_s3 import CONNECTIONS, tls_proxy
 from harness import history, upstream
-from harness.hosts import Host, Link
+from harness.delaying_proxy import DelayingProxy
+from harness.hosts import Host
 from harness.nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree
 from harness.redis_server import RedisServer
 from harness.s3_servers import minio_process
@@ -26,7 +28,6 @@ from harness.support import reserved_port
 
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
-S3_DELAY_S = 0.015
 NODES = 3
 
 
@@ -50,11 +51,11 @@ def start_nodes(stack, tree: tuple, count: int, separate_hosts: bool, cache=None
     ]
 
 
-def measure_pass(nodes: list[Node], link: Link, seconds: float) -> dict:
+def measure_pass(nodes: list[Node], proxy: DelayingProxy, seconds: float) -> dict:
     on_each(nodes, "warm")
-    before = link.requests.copy()
+    first = len(proxy.requests)
     results = on_each(nodes, "mixed", seconds)
-    requests = link.requests - before
+    requests = Counter(request.kind for request in proxy.requests[first:])
     reads_ns, writes_ns = ([ns for result in results for ns in result[kind]] for kind in (0, 1))
     return {
         "hit_p50_us": statistics.median(reads_ns) / 1e3,
@@ -67,19 +68,19 @@ def measure_pass(nodes: list[Node], link: Link, seconds: float) -> dict:
 
 
 def measure_latencies(s3_port: int, redis: RedisServer, rounds: int, seconds: float) -> list[dict]:
-    """Returns the figures of each round. Each variant has its own link, so idle nodes add no requests to another."""
+    """Returns the figures of each round. Each variant has its own proxy, so idle nodes add no requests to another."""
     with contextlib.ExitStack() as stack:
         variants = {}
         for name, count, cache in (("single", 1, None), ("host", NODES, None), ("cluster", NODES, redis_log(redis))):
-            link = stack.enter_context(Link(s3_port, delay_s=S3_DELAY_S))
-            nodes = start_nodes(stack, new_s3_tree(f"http://127.0.0.1:{link.port}"), count, bool(cache), cache)
+            proxy = tls_proxy(s3_port)
+            nodes = start_nodes(stack, new_s3_tree(proxy.endpoint), count, bool(cache), cache)
             timed(nodes[0], "populate")
-            variants[name] = (nodes, link)
+            variants[name] = (nodes, proxy)
         figures = []
         for _ in range(rounds):
             passes = {}
-            for name, (nodes, link) in variants.items():
-                passes[name] = measure_pass(nodes, link, seconds)
+            for name, (nodes, proxy) in variants.items():
+                passes[name] = measure_pass(nodes, proxy, seconds)
                 modes = {node.coordination()["mode"] for node in nodes}
                 assert modes == {"redis" if name == "cluster" else "host"}, f"{name}: {modes}"
             single, host, cluster = passes.values()
@@ -110,10 +111,9 @@ def count_stale_reads(s3_port: int, redis: RedisServer, seconds: float) -> dict:
     figures = {}
     for prefix, module in (("", {}), ("upstream_", {"module": upstream.directory()})):
         with contextlib.ExitStack() as stack:
-            link = stack.enter_context(Link(s3_port, delay_s=S3_DELAY_S))
             nodes = start_nodes(
                 stack,
-                new_s3_tree(f"http://127.0.0.1:{link.port}"),
+                new_s3_tree(tls_proxy(s3_port).endpoint),
                 NODES,
                 True,
                 options={**UNLOCKED, "cache": cache},
@@ -181,7 +181,7 @@ def measure_redis(s3_port: int, rounds: int, seconds: float) -> list[dict]:
     figures = []
     with contextlib.ExitStack() as stack:
         redis = stack.enter_context(RedisServer())
-        nodes = start_nodes(stack, new_s3_tree(f"http://127.0.0.1:{s3_port}"), NODES, True, redis_log(redis))
+        nodes = start_nodes(stack, new_s3_tree(tls_proxy(s3_port, 0).endpoint), NODES, True, redis_log(redis))
         timed(nodes[0], "populate")
         for _ in range(rounds):
             on_each(nodes, "warm")
@@ -237,7 +237,7 @@ def main() -> None:
             "megabytes_per_second": round(polls * result["redis_poll_bytes"] / 1e6, 2),
         }
         print("{:8}{:12}{:12}{:10}".format(count, *limits[count].values()))
-    print(json.dumps({"bench": "multi_writer", **result, "spread": spread, "limits": limits}))
+    print(json.dumps({"bench": "multi_writer", **result, **CONNECTIONS, "spread": spread, "limits": limits}))
 
 
 if __name__ == "__main__":

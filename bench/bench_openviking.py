@@ -13,10 +13,12 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from delayed_s3 import LATENCY_MS
+import openviking_turns
+from delayed_s3 import CONNECTIONS, LATENCY_MS
 from openviking_idle import IDLE_SERVERS, IdleCost
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions
 from openviking_servers import VARIANTS, BenchServer, Servers
+from openviking_turns import TURN_ROWS, TURN_SERVERS, measure_turns, print_turns
 from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, print_targets, progress, take_turn
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
@@ -32,6 +34,7 @@ RATIOS = {
     "over_floor": ("ours", "floor"),
 }
 TARGETS = {
+    **openviking_turns.TARGETS,
     "s3_warm_requests": "0",
     "s3_warm_waits": "0",
     "s3_paused_waits": "0",
@@ -142,6 +145,11 @@ def measure_idle(servers: Servers, options) -> dict:
     low, median, high = speedups(samples, {IDLE_ROW: RATIOS["default"][::-1]})[IDLE_ROW]
     cpu_ms_per_s = {name: round(times.median_ms(), 2) for name, times in samples.items()}
     return {"cpu_ms_per_s": cpu_ms_per_s, "over_upstream": median, "spread": [low, high]}
+
+
+def prepare_sessions(server: BenchServer) -> None:
+    with server.without_delay():
+        create_sessions(server)
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
@@ -272,17 +280,30 @@ def run_s3(rows: list[Row], options) -> tuple[dict, dict]:
         return results, idle.result() if idle else {}
 
 
+def run_turns(options) -> dict:
+    """The turns have servers of their own, because the other rows use no API keys."""
+    names = [name for name in TURN_SERVERS if name in options.servers]
+    if not names or not {*TURN_ROWS} & {*options.rows} or "s3" not in options.backends or options.trace:
+        return {}
+    progress(f"s3: starting {', '.join(names)} with API keys")
+    rounds = options.turn_rounds or (MIN_PLOTTED_ROUNDS if options.quick else 11)
+    with tempfile.TemporaryDirectory() as work, Servers(Path(work), "s3", names, [], has_api_keys=True) as servers:
+        return measure_turns(servers.by_name, options.rows, rounds)
+
+
 def run_backend(backend: str, rows: list[Row], options) -> tuple[dict, dict]:
     """Returns the results of `rows`, and that of IDLE_ROW on the local disk."""
     names = [name for name in options.servers if backend in VARIANTS[name].backends]
     trees = tree_names(backend, rows, options)
     results = {}
+    if not rows and IDLE_ROW not in options.rows:
+        return results, {}
     progress(f"{backend}: starting {', '.join(names)}")
     with tempfile.TemporaryDirectory() as work, Servers(Path(work), backend, names, trees) as servers:
         if options.trace:
             in_parallel(lambda server: server.command("trace", "calls"), servers.by_name.values())
         if any(row.name.startswith("session") for row in rows):
-            in_parallel(create_sessions, servers.by_name.values())
+            in_parallel(prepare_sessions, servers.by_name.values())
         last_warm = next((row for row in reversed(rows) if row.kind == "warm"), None)
         for row in rows:
             progress(f"{backend}: {row.name}")
@@ -372,11 +393,11 @@ def parse_options():
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
     )
     parser.add_argument(
-        "--quick", action="store_true", help="use fewer rounds: about 25 minutes, or 4 with --backends local"
+        "--quick", action="store_true", help="use fewer rounds: about 35 minutes, or 4 with --backends local"
     )
     for option, names in (
         ("backends", ["s3", "local"]),
-        ("rows", [*(row.name for row in ROWS), IDLE_ROW]),
+        ("rows", [*(row.name for row in ROWS), *TURN_ROWS, IDLE_ROW]),
         ("servers", list(VARIANTS)),
     ):
         parser.add_argument(
@@ -387,6 +408,12 @@ def parse_options():
             metavar="NAME",
             help=f"only these of: {', '.join(names)}",
         )
+    parser.add_argument(
+        "--turn-rounds",
+        type=int,
+        metavar="COUNT",
+        help=f"of the turns, instead of 11, or {MIN_PLOTTED_ROUNDS} with --quick",
+    )
     parser.add_argument(
         "--trace",
         action="store_true",
@@ -412,16 +439,19 @@ def main() -> None:
             print_backend(backend, results[backend])
     if options.trace:
         return
+    if turns := run_turns(options):
+        print_turns(turns)
     if "dollars" in idle:
         print_table("s3: dollars a month", {IDLE_ROW: idle["dollars"]})
     if "cpu_ms_per_s" in idle:
         print_table("local: median milliseconds of CPU time per second", {IDLE_ROW: idle["cpu_ms_per_s"]})
-    summary = summarize(results, idle)
+    summary = openviking_turns.headline(turns) | summarize(results, idle)
     print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))
     print_targets(summary, {key: TARGETS.get(key, "") for key in summary})
     if (summary["worst_control_error"] or 0) > 0.05:
         print("Identical servers differ by more than 5 % in a row. Repeat it with --rows, idle and without --quick.")
-    print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "idle": idle, "rows": results}))
+    tables = {"idle": idle, "rows": results, "turns": turns}
+    print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, **CONNECTIONS, **tables}))
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import paired
 from command_rows import COMMAND_ROWS, measure_commands
-from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
+from delayed_s3 import BUCKET, CONNECTIONS, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
 from harness.command import PROGRAM
 from harness.config import HITS_OPTION
 from harness.s3_servers import responds
@@ -234,7 +234,7 @@ def main() -> None:
                 {name: {**row, "spread": row["spread"]["speedup"]} for name, row in commands.items()},
             )
             result["commands"] = commands
-    print(json.dumps(result))
+    print(json.dumps(result | CONNECTIONS))
 
 
 if __name__ == "__main__":

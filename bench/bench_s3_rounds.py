@@ -4,8 +4,9 @@
 
 A round is one step of the longest chain of S3 requests in which each was sent after the reply to the previous one. A
 proxy delays each request by 40 ms, so that parallel requests overlap. Background requests count too, except for the
-polls of the epoch record. A busy machine can only raise the result. A commit archives two messages of a new session,
-and counts until its reply. The moved tree has 20 directories of 25 files, which the server has never read.
+polls of the epoch record. A busy machine can only raise the result, and so can a request that waits for a new
+connection. A commit archives two messages of a new session, and counts until its reply. The moved tree has 20
+directories of 25 files, which the server has never read.
 
 By default, the lock files are in the bucket, and the invalidation log is on the host. The prefix of a row changes that:
   replica_    a replica after its upgrade period, with the cache and the log in Redis
@@ -13,11 +14,17 @@ By default, the lock files are in the bucket, and the invalidation log is on the
   memory_     path locks in memory
   redis_      path locks in Redis
   sqlite_     path locks in SQLite, and the production guide's server on S3; needs OpenViking 0.5.3 or later
-RAGFS_TEST_OPENVIKING selects a virtual environment with another OpenViking, whose locks need other rounds.
-  paused_     after 70 s without a request; the polls of the epoch record count too
+  paused_     after 70 s without a request, or 30 s in a turn; the polls of the epoch record count too
   configured_ the user has a user_config.json
   old_        with `content_revalidate_ms: 60000` and no scans, as in a tree that exceeds them. The server lists 20
               directories, whose abstracts it has read 70 s before.
+RAGFS_TEST_OPENVIKING selects a virtual environment with another OpenViking, whose locks need other rounds.
+
+These rows have servers with API keys, and the user of agent_turn.py:
+  recall, batch  the two requests of a turn. In new_recall, the session has no archives.
+  context        the context of that session, after a batch. The rows paused_context and configured_context only repeat
+                 the read of a session without archives.
+  account        creates an account, with default settings and path locks in SQLite, or in memory before 0.5.3
 
 The rows with faults have default settings and no delay. A fault is a 500 or a closed connection, and the store may or
 may not have applied the request. MinIO ignores some conditions, such as If-Match on a DELETE. Rows without the prefix
@@ -39,8 +46,10 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
+import agent_turn
+from agent_turn import API_KEYS, Conversation, create_account, prepare_user
 from bench_openviking import print_trace
-from delayed_s3 import into_rounds, KEY, SECRET, DelayedBucket
+from delayed_s3 import CONNECTIONS, KEY, SECRET, DelayedBucket, into_rounds
 from fault_rows import FAULT_ROWS, measure_faults
 from harness.config import HITS, agfs_config
 from harness.delaying_proxy import Request
@@ -57,10 +66,19 @@ LATENCY_MS = 40  # long enough that requests which are sent together also overla
 FILES_PER_DIRECTORY = 25
 SNAPSHOT = "unchanged_snapshot_requests"
 WRITES = ["message", "session", "commit", "import"]
-READS = ["read", "context", "paused_read", "paused_context", "configured_read", "configured_context"]
+READS = ["read", "paused_read", "paused_context", "configured_read", "configured_context"]
 PAUSE_S = 70
 HAS_NEW_LOCKS = RELEASE >= (0, 5, 3)
-# The key of each row has the server, unless that is "ours", and the operation.
+TURNS = ["recall", "batch", "context", "new_recall", "paused_recall", "paused_batch"]
+# These servers have API keys. The first serves TURNS, and the second has the production guide's settings.
+AGENT, SQLITE_AGENT, ACCOUNTS = "agent", "sqlite_agent", "accounts"
+KEYED_ROWS = {
+    **{operation: (AGENT, operation) for operation in TURNS},
+    **({"sqlite_recall": (SQLITE_AGENT, "recall")} if HAS_NEW_LOCKS else {}),
+    "account": (ACCOUNTS, "account"),
+}
+UPSTREAM_PEERS = {"ours": "upstream", AGENT: "upstream_agent", ACCOUNTS: "upstream_accounts"}  # have equal settings
+# The key of each other row has the server, unless that is "ours", and the operation.
 ROWS = [
     SNAPSHOT,
     *WRITES,
@@ -73,8 +91,10 @@ ROWS = [
     *(f"redis_log_{operation}" for operation in WRITES),
     *"memory_message memory_session memory_import redis_message".split(),
     *("sqlite_message sqlite_session sqlite_import".split() if HAS_NEW_LOCKS else []),
+    *KEYED_ROWS,
 ]
 LOCK_PROVIDERS = {"memory": "memory", "redis": "cache", "sqlite": "sqlite"}  # by server; the others have lock files
+LOCK_PROVIDERS |= {SQLITE_AGENT: "sqlite", ACCOUNTS: "sqlite" if HAS_NEW_LOCKS else "memory"}
 REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
 REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
 OLD = "old"  # has no scans, so its entries become old
@@ -84,12 +104,14 @@ if HAS_NEW_LOCKS:
     LIMITS = {"message": 10, "session": 16, "import": 360}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
 TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in LIMITS if key.startswith("message")} | {"move": "<= 600"}
-TARGETS["old_ls"] = "<= 2"
+TARGETS |= {"old_ls": "<= 2", "recall": "<= 8", "context": "<= 2", "account_requests_over_upstream": "<= 1"}
 if HAS_NEW_LOCKS:
-    TARGETS |= {"sqlite_message": "<= 3", "sqlite_session": "<= 4", "sqlite_import": "<= 150"}
+    TARGETS |= {"sqlite_message": "<= 3", "sqlite_session": "<= 4", "sqlite_import": "<= 150", "sqlite_recall": "<= 3"}
 
 
 def split_key(key: str) -> tuple[str, str]:
+    if key in KEYED_ROWS:
+        return KEYED_ROWS[key]
     server, _, operation = key.rpartition("_")
     return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG, REPLICA, OLD) else ("ours", key)
 
@@ -119,22 +141,26 @@ class Subject:
 
     def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, ragfs_config: dict, options):
         self.name, self.samples = name, defaultdict(list)
-        self._options, self._bucket, self._proxy = options, bucket, bucket.proxy()
-        self._proxy.latency_ms = 0
-        self._repeats = 15 if not options.quick else 1 if name == "upstream" else 5
+        self._options, self._bucket, self._proxy = options, bucket, bucket.proxy(latency_ms=0)
+        is_upstream = name in UPSTREAM_PEERS.values()
+        self._set_up = name.removeprefix("upstream_")
+        self._repeats = 15 if not options.quick else 1 if is_upstream else 5
         environment = Environment(work / f"venv_{name}")
-        if name != "upstream":
+        if not is_upstream:
             environment.install()
         storage = s3_storage(self._proxy.endpoint, KEY, SECRET, prefix=name)
         variables, ragfs_yaml = {}, ""
-        if name == "sqlite":
-            guide, ragfs_yaml = set_up_files(S3, work / "guide", self._proxy.endpoint, "", has_memory_locks=False)
+        if name in ("sqlite", SQLITE_AGENT):
+            home = work / f"guide_{name}"
+            guide, ragfs_yaml = set_up_files(S3, home, self._proxy.endpoint, "", has_memory_locks=False)
             settings, storage, variables = guide | settings, guide["storage"], WITH_MODULE_FILE
             storage["agfs"]["s3"]["prefix"] = name
             # No request waits for the guide's backup, but the proxy would count the mirror's reads as rounds.
             del storage["agfs"]["backups"]
-        if name in LOCK_PROVIDERS:
-            storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
+        if self._set_up in LOCK_PROVIDERS:
+            storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[self._set_up]}
+        if self._set_up in (AGENT, SQLITE_AGENT, ACCOUNTS):
+            settings = settings | {"server": settings.get("server", {}) | API_KEYS}
         if name == REPLICA:
             storage["skip_process_lock"] = True  # as a remote vector store does
             bucket.set_object(f"{name}/.ragfs-s3-takeover", b"")
@@ -155,7 +181,13 @@ class Subject:
 
     def start(self) -> None:
         self.server.start()
-        self.server.wait_for_queues()
+        if self._set_up in (AGENT, SQLITE_AGENT):
+            self._conversation = prepare_user(create_account(self.server))
+        elif self._set_up == ACCOUNTS:
+            self._user = create_account(self.server, "first")
+            self._user.wait_for_queues()
+        else:
+            self.server.wait_for_queues()
         if self.name in (REDIS_LOG, REPLICA):
             assert "consistency=redis" in self.server.log(), "the server does not keep its log in Redis"
         if self._options.trace:
@@ -170,12 +202,15 @@ class Subject:
             "import": self._import,
             "move": self._move,
             "ls": self._old_ls,
+            "account": self._account,
         }
         for operation in operations:
             progress(f"{self.name}: {operation}")
             if operation.startswith("configured_"):
                 self._bucket.set_object(f"{self.name}/default/user/default/settings/user_config.json", b"{}")
-            if operation in READS:
+            if operation in TURNS:
+                self._turn(operation)
+            elif operation in READS:
                 self._read(operation)
             elif operation.endswith("_import"):
                 self._import(operation)
@@ -232,6 +267,27 @@ class Subject:
         for _ in range(1 if is_paused else self._repeats):
             time.sleep(PAUSE_S * is_paused)
             self._measure(operation, request)
+
+    def _turn(self, operation: str) -> None:
+        """Takes whole turns, and measures one of their requests."""
+        conversation, is_paused = self._conversation, operation.startswith("paused_")
+        if operation == "new_recall":
+            conversation = Conversation(conversation.api, "new")
+            conversation.prepare(archives=0)
+            conversation.turn()
+        first = conversation.context if operation == "context" else conversation.recall
+        for _ in range(1 if is_paused else self._repeats):
+            for request in (first, conversation.batch):
+                if operation.endswith(request.__name__):
+                    time.sleep(agent_turn.PAUSE_S * is_paused)
+                    self._measure(operation, request)
+                else:
+                    request()
+
+    def _account(self) -> None:
+        for number in range(3 if self._options.quick else 7):
+            self._measure("account", functools.partial(create_account, self.server, f"account{number}"))
+            self._user.wait_for_queues()
 
     def _old_ls(self) -> None:
         for tree in OLD_TREES:
@@ -293,6 +349,7 @@ def parse_options():
     parser.add_argument("--rows", nargs="+", choices=[*ROWS, *FAULT_ROWS], default=[*ROWS, *FAULT_ROWS])
     parser.add_argument("--files", type=int, default=500, help="in the moved tree and in the snapshot")
     parser.add_argument("--latency-ms", type=int, default=LATENCY_MS, help="the delay of each request")
+    parser.add_argument("--only-ours", action="store_true", help="start upstream's module only for the row `account`")
     parser.add_argument("--show-rounds", action="store_true", help="run only our module; print each round's requests")
     parser.add_argument("--trace", action="store_true", help="run only our module; print its calls and S3 requests")
     return parser.parse_args()
@@ -304,8 +361,9 @@ def plan(rows: list[str], options) -> dict[str, list[str]]:
     for server, operation in map(split_key, rows):
         operations[server].append(operation)
         is_slow = options.quick and operation.endswith(("commit", "import", "move"))
-        if server == "ours" and not (options.trace or options.show_rounds or is_slow):
-            operations["upstream"].append(operation)
+        is_omitted = options.trace or options.show_rounds or (options.only_ours and operation != "account")
+        if server in UPSTREAM_PEERS and not (is_omitted or is_slow):
+            operations[UPSTREAM_PEERS[server]].append(operation)
     return operations
 
 
@@ -321,13 +379,19 @@ def summarize(rows: list[str], subjects: dict[str, Subject], options) -> dict:
         if operation != SNAPSHOT:
             result[f"{key}_requests"] = len(requests)
             result["floor"][key] = len(into_rounds(list(filter(changes_data, requests))))
-        if "upstream" in subjects and (theirs := subjects["upstream"].counts(key)):
+        if (peer := subjects.get(UPSTREAM_PEERS.get(server))) and (theirs := peer.counts(operation)):
             result[f"upstream_{key}"] = statistics.median_high(theirs)
+            if operation == "account":
+                our_count, their_count = (
+                    statistics.median_high(map(len, subject.samples[operation])) for subject in (subjects[server], peer)
+                )
+                result |= {"account_requests": our_count, "upstream_account_requests": their_count}
+                result["account_requests_over_upstream"] = round(our_count / their_count, 3)
         table[key.removeprefix("unchanged_")] = {
             "ours": result[key],
             "floor": result["floor"].get(key, ""),
             "upstream": result.get(f"upstream_{key}", ""),
-            "our requests": len(requests),
+            "our requests": result.get(f"{key}_requests", len(requests)),
         }
     print_table("median rounds", table)
     return result
@@ -360,7 +424,7 @@ def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: F
 def main() -> None:
     options = parse_options()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
-    result = {"bench": "s3_rounds", "files": options.files}
+    result = {"bench": "s3_rounds", "files": options.files, **CONNECTIONS}
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         models, bucket = stack.enter_context(FakeModels()), stack.enter_context(DelayedBucket(work / "minio"))

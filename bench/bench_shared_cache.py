@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from delayed_s3 import BUCKET, CREDENTIALS, KEY, LATENCY_MS, SECRET, DelayedBucket
+from delayed_s3 import BUCKET, CONNECTIONS, CREDENTIALS, KEY, LATENCY_MS, SECRET, DelayedBucket
 from harness.cache_clusters import new_site
 from harness.config import HITS, agfs_config
 from harness.demo_engines import ENGINES, MooncakeMaster, Redis, installed_package
@@ -30,6 +30,7 @@ from harness.openviking_environment import Environment
 from harness.openviking_server import Server, s3_storage
 from openviking_rows import RESOURCES, page
 from paired import in_parallel, print_table, progress
+from store_tls import trust_variables
 
 PAGES = {f"d{directory:02}/p{number}.md": page(directory, number) for directory in range(20) for number in range(10)}
 SSD_FILES, SSD_FILE_BYTES, SSD_READ_INTERVAL_S = 600, 64 << 10, 0.2
@@ -47,17 +48,16 @@ class Application:
     def __init__(self, site: Site, bucket: DelayedBucket, environment: Environment, prefix: str, cache: dict):
         self._host, self._proxy, self._prefix = site.enter_context(Host()), bucket.proxy(), prefix
         settings = site.enter_context(FakeModels()).settings()
-        settings["storage"] = s3_storage(bucket.endpoint, KEY, SECRET, prefix)
+        settings["storage"] = s3_storage(bucket.endpoint.replace("http:", "https:"), KEY, SECRET, prefix)
         # All hosts must name the same endpoint, so each reaches it through its own forward proxy.
-        models = settings["embedding"]["dense"]["api_base"].split("/")[2]
         self.server = site.enter_context(
             Server(
                 environment,
                 Path(tempfile.mkdtemp(dir=site.home), "server"),
                 settings,
                 agfs_config(cache=cache) | {"python": HITS},
-                http_proxy=self._proxy.endpoint,
-                no_proxy=models,
+                https_proxy=self._proxy.tunnel(),
+                **trust_variables(),
                 **self._host.variables,
             )
         )
@@ -104,7 +104,7 @@ def measure_ssd(bucket: DelayedBucket) -> float:
     progress(f"reading {SSD_FILES} files through a Mooncake segment of 16 MiB, at five a second")
     with new_site() as site:
         proxy = bucket.proxy()
-        site.variables |= CREDENTIALS
+        site.variables |= CREDENTIALS | trust_variables()
         site.mount = {
             "path": "/",
             "type": "s3fs",
@@ -148,7 +148,7 @@ def main() -> None:
                 result["mooncake_ssd_from_backend"] = measure_ssd(bucket)
     for key, value in result.items():
         print(f"{key:28}{value:>8}  target <= {TARGETS[key]}")
-    print(json.dumps({"bench": "shared_cache", **result, "providers": rows}))
+    print(json.dumps({"bench": "shared_cache", **result, **CONNECTIONS, "providers": rows}))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,8 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from calls_sites import BASE, CTX, Site
+import agent_turn
+from calls_sites import ACCOUNT, BASE, CTX, Site
 from harness.openviking_environment import RELEASE
 
 SIZES = {"1KB": 1000, "100KB": 100_000, "10MB": 10_000_000}
@@ -33,6 +34,7 @@ class Scenario(NamedTuple):
     writes: bool = False  # the ratio is that of `durability: none`
     cold: bool = False  # each round has a new process
     files: int = 0  # in the tree that it reads
+    pause_s: float = 0  # all sites wait for this long before each round, and play once before the first pause
 
 
 @cache
@@ -186,6 +188,14 @@ def rewrite(site: Site, size: str, timed: str) -> None:
     client.rm(directory, True, ctx=CTX)
 
 
+def write_after_pause(site: Site) -> None:
+    """Overwrites a file of a session. The write takes its own path lock."""
+    path = f"/local/{ACCOUNT}/user/default/sessions/paused/file.md"
+    if site.plays == 0:
+        site.client.ensure_parent_dirs(path, ctx=CTX)
+    site.time_cpu("", site.client.write, path, text(SIZES["1KB"]), ctx=CTX)
+
+
 def remove(site: Site, size: str) -> None:
     directory = site.new_directory()
     paths = [f"{directory}/f{number}.md" for number in repeats_of(site, size)]
@@ -337,6 +347,10 @@ def on_any_storage(large_tree: int) -> Iterator[Scenario]:
     yield Scenario("acquire", acquire, writes=True)
     yield Scenario("lease", lease, writes=True)
     yield Scenario("async", awaited, writes=True)
+
+
+def on_s3_with_defaults() -> Iterator[Scenario]:
+    yield Scenario("paused_write", write_after_pause, pause_s=agent_turn.PAUSE_S)
 
 
 def on_a_disk(large_tree: int) -> Iterator[Scenario]:

@@ -26,6 +26,8 @@ RESOURCES = f"{ACCOUNT}/resources"  # relative to the mount
 BASE = f"/local/{RESOURCES}"
 CTX = ctx_of(BASE)
 TIMEOUT_S = 1800
+CPU_STEP = "cpu"
+BACKGROUND_S = 0.2  # the work that a call leaves to other threads counts for its CPU time
 
 Value = TypeVar("Value")
 Intervals = dict[str, list[tuple[int, int]]]  # the start and end of each timed call of a step, in monotonic nanoseconds
@@ -40,6 +42,7 @@ class Site:
     repeats: int  # of a short call in one round
     timing: ctypes.c_bool  # in memory that the parent shares
     intervals: Intervals = field(default_factory=dict)
+    plays: int = 0  # the scenarios that this process has finished
     _directories: int = 0
 
     def time(self, step: str, call: Callable[..., Value], *arguments: Any, **named: Any) -> Value:
@@ -69,6 +72,14 @@ class Site:
             self.time(step, call, *arguments, **named)
             if time.monotonic() > end_s:
                 break
+        return value
+
+    def time_cpu(self, step: str, call: Callable[..., Value], *arguments: Any, **named: Any) -> Value:
+        """Like time(). The further step CPU_STEP gets the CPU time of all threads, also for a moment after the call."""
+        start_ns = time.process_time_ns()
+        value = self.time(step, call, *arguments, **named)
+        time.sleep(BACKGROUND_S)
+        self.intervals.setdefault(f"{step}.{CPU_STEP}".lstrip("."), []).append((start_ns, time.process_time_ns()))
         return value
 
     def new_directory(self) -> str:
@@ -109,6 +120,7 @@ def _play(scenario: Callable[..., None], arguments: tuple[Any, ...]) -> Interval
     (site,) = _sites
     site.intervals = {}
     scenario(site, *arguments)
+    site.plays += 1
     return site.intervals
 
 
@@ -137,7 +149,7 @@ class SiteProcess(contextlib.AbstractContextManager["SiteProcess"]):
         self._executor: ProcessPoolExecutor | None = None
         storage: dict[str, Any] = {"workspace": str(home)}
         if s3:
-            storage["agfs"] = {"backend": "s3", "s3": {**s3, "use_ssl": False}}
+            storage["agfs"] = {"backend": "s3", "s3": s3}
         (home / "ov.conf").write_text(json.dumps({"storage": storage, "log": {"level": "ERROR"}}))
 
     def __exit__(self, *_error: object) -> None:

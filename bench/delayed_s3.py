@@ -1,4 +1,4 @@
-"""A MinIO bucket behind proxies that delay and record each request."""
+"""A MinIO bucket behind proxies that add TLS, and that delay and record each request."""
 
 import asyncio
 import bisect
@@ -9,11 +9,14 @@ import threading
 from pathlib import Path
 
 from harness.command import PROGRAM
-from harness.delaying_proxy import DelayingProxy, Request
+from harness.delaying_proxy import IDLE_S, DelayingProxy, Request
 from harness.s3_servers import KEY, SECRET, minio_process
 from harness.support import reserved_port, run
+from store_tls import server_context, trust_in_this_process, trust_variables
 
 LATENCY_MS = 15
+# Part of the JSON of each benchmark on S3. The results of releases that were measured over plain HTTP lack it.
+CONNECTIONS = {"s3_tls": True, "s3_idle_s": IDLE_S}
 BUCKET = "tree"
 MARKER_SUFFIX = "__XLDIR__"  # MinIO stores the key "a/" in the directory "a__XLDIR__"
 CREDENTIALS = {
@@ -37,9 +40,17 @@ def into_rounds(requests: list[Request]) -> list[list[Request]]:
     return rounds
 
 
+def tls_proxy(port: int, latency_ms: int = LATENCY_MS) -> DelayingProxy:
+    """A proxy for the S3 server on `port`. This process trusts it, and so do children that inherit its environment."""
+    trust_in_this_process()
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return DelayingProxy(port, loop, latency_ms, server_context())
+
+
 def clean_environment(home: Path | str, **more: str) -> list[str]:
     """A launcher that hides the user's settings from a program, and gives it the bucket's credentials."""
-    variables = {"PATH": os.environ["PATH"], **CREDENTIALS, **more, "HOME": home}
+    variables = {"PATH": os.environ["PATH"], **CREDENTIALS, **trust_variables(), **more, "HOME": home}
     return ["env", "-i", *(f"{name}={value}" for name, value in variables.items())]
 
 
@@ -73,20 +84,18 @@ class DelayedBucket:
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self._port = stack.enter_context(reserved_port())
-            self.endpoint = f"http://127.0.0.1:{self._port}"  # without the delay
+            self.endpoint = f"http://127.0.0.1:{self._port}"  # without TLS and the delay
             minio = minio_process(self._home, self._port)
             minio.command.append("--quiet")
             stack.enter_context(minio)
-            self._loop = asyncio.new_event_loop()
-            threading.Thread(target=self._loop.run_forever, daemon=True).start()
             self._resources = stack.pop_all()
         return self
 
     def __exit__(self, *_error):
         self._resources.close()
 
-    def proxy(self) -> DelayingProxy:
-        return DelayingProxy(self._port, self._loop, LATENCY_MS)
+    def proxy(self, latency_ms: int = LATENCY_MS) -> DelayingProxy:
+        return tls_proxy(self._port, latency_ms)
 
     def set_object(self, key: str, data: bytes | None) -> None:
         """Stores or deletes an object without RAGFS and without the delay."""

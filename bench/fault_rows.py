@@ -3,6 +3,7 @@
 import contextlib
 from pathlib import Path
 
+from delayed_s3 import tls_proxy
 from harness.fake_models import FakeModels
 from harness.message_faults import SingleFaults, chat_under_faults, stalls_after_single_faults
 from harness.openviking_environment import Environment
@@ -12,6 +13,7 @@ from harness.s3_faults import AllConditions, RandomFaults
 from harness.s3_proxy import S3Proxy
 from harness.s3_servers import KEY, SECRET
 from paired import print_table, progress
+from store_tls import trust_variables
 
 FAULT_RATIO = 0.005
 SHOWN_CASES = 12
@@ -30,8 +32,8 @@ def running_server(name: str, work: Path, minio: str, models: FakeModels, handle
     if name != "upstream":
         environment.install()
     with S3Proxy(minio, both(handler, AllConditions(minio)) if name == "enforcing" else handler) as proxy:
-        storage = s3_storage(proxy.url, KEY, SECRET, prefix=f"faults-{name}")
-        with Server(environment, work / name, {**models.settings(), "storage": storage}) as server:
+        storage = s3_storage(tls_proxy(proxy.port, latency_ms=0).endpoint, KEY, SECRET, f"faults-{name}")
+        with Server(environment, work / name, {**models.settings(), "storage": storage}, **trust_variables()) as server:
             server.start()
             server.wait_for_queues()
             yield server

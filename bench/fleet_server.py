@@ -15,6 +15,7 @@ from harness.openviking_server import Server, s3_storage
 from harness.synthetic_s3 import GENERATED, Request
 from openviking_rows import add_message, create_session, import_files
 from paired import in_parallel, ticks
+from store_tls import trust_variables
 
 READ_INTERVAL_S, MESSAGE_INTERVAL_S = 0.5, 5
 HOLD_S = 1.5
@@ -63,7 +64,7 @@ def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
         "storage": s3_storage(bucket.endpoint, "server", "secret", PREFIX),
     }
     ragfs_config = {"python": {"exclusive": True} if options.exclusive else HITS}
-    server = stack.enter_context(Server(environment, work / "server", settings, ragfs_config))
+    server = stack.enter_context(Server(environment, work / "server", settings, ragfs_config, **trust_variables()))
     numbers = random.sample(range(0, options.keys, len(NAMES)), options.files // 2)
     calls = [(key_at(number).rpartition("/")[0], is_listing) for number in numbers for is_listing in (False, True)]
     bucket.delay_s = lambda _: 0

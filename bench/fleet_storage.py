@@ -5,6 +5,7 @@ import contextlib
 import random
 import time
 
+from delayed_s3 import tls_proxy
 from harness.synthetic_s3 import PAGE_KEYS, LoopbackServer, Request, SyntheticS3
 
 PREFIX = "openviking"
@@ -39,6 +40,16 @@ class Bucket(SyntheticS3):
         super().__init__(keys, layout)
         self.delay_s = usual_delay_s
 
+    def __enter__(self):
+        super().__enter__()
+        self._proxy = tls_proxy(self.port, latency_ms=0)  # this server delays the requests itself
+        self._proxy.round_trip_ms = round(LATENCY_S * 1000)
+        return self
+
+    @property
+    def endpoint(self) -> str:
+        return self._proxy.endpoint
+
     def mount(self, client: str) -> tuple[str, dict]:
         """The parameters that OpenViking passes by default. The access key tells the clients' requests apart."""
         return "s3fs", {
@@ -48,7 +59,6 @@ class Bucket(SyntheticS3):
             "prefix": PREFIX,
             "access_key_id": client,
             "secret_access_key": "secret",
-            "disable_ssl": True,
             "use_path_style": True,
             "directory_marker_mode": "empty",
             "disable_batch_delete": False,

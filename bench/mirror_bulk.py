@@ -16,7 +16,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment, into_rounds
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment, into_rounds, tls_proxy
 from fleet_storage import PREFIX, dollars_per_month, key_at
 from harness.command import PROGRAM, ragfs
 from harness.config import agfs_config, write_config
@@ -31,6 +31,7 @@ from harness.support import installed_tool, run, wait_until
 from harness.synthetic_s3 import GENERATED, SyntheticS3
 from openviking_rows import add_message, create_session
 from paired import in_parallel, progress
+from store_tls import trust_variables
 
 ROUND_LATENCY_MS = 80  # long enough that the CPUs keep up with all requests in flight
 FILES, SNAPSHOT_FILES, TRASH_FOLDERS, FILES_PER_DIRECTORY = 2_000, 889, 1_000, 3
@@ -79,8 +80,7 @@ class Meter:
     """A proxy that delays requests only while it measures. The keys of `figures` start with `label`."""
 
     def __init__(self, bucket: DelayedBucket, label: str):
-        self.proxy, self.figures, self._label = bucket.proxy(), {}, label
-        self.proxy.latency_ms = 0
+        self.proxy, self.figures, self._label = bucket.proxy(latency_ms=0), {}, label
 
     @contextlib.contextmanager
     def recording(self, latency_ms: int):
@@ -246,7 +246,8 @@ def measure_message(bucket: DelayedBucket, work: Path) -> dict:
     environment = Environment(work / "environment")
     environment.install()
     with SetUp("single", bucket, work) as site, FakeModels() as models:
-        with Server(environment, work / "server", models.settings() | {"storage": site.storage("chat")}) as server:
+        settings = models.settings() | {"storage": site.storage("chat")}
+        with Server(environment, work / "server", settings, **trust_variables()) as server:
             server.start()
             server.wait_for_queues()
             create_session(server, "chat")
@@ -329,8 +330,8 @@ def generated_digests() -> bytes:
 def measure_comparison(_bucket: DelayedBucket, _work: Path) -> dict:
     with SyntheticS3(COMPARED_FILES, key_at) as primary, SyntheticS3(COMPARED_FILES, key_at) as backup:
         backup.store(f"{PREFIX}/.ragfs-mirror.digests", generated_digests())
-        item = {"name": "b", "backend": "s3fs", "params": s3_parameters(backup.endpoint, PREFIX)}
-        tree = ("s3fs", s3_parameters(primary.endpoint, PREFIX) | {"backups": {"items": [item]}})
+        source, target = (s3_parameters(tls_proxy(store.port, 0).endpoint, PREFIX) for store in (primary, backup))
+        tree = ("s3fs", source | {"backups": {"items": [{"name": "b", "backend": "s3fs", "params": target}]}})
         for _ in range(2):  # the first process claims the backup
             primary.requests.clear()
             backup.requests.clear()

@@ -1,6 +1,7 @@
 """Runs the unchanged openviking-server. On SIGUSR1, it executes the command in the file `command` and deletes the file.
 
-The commands are those that OpenViking's API lacks: "load" fills a memfs mount, and "trace" logs the module's calls.
+The commands are those that OpenViking's API lacks: "load" fills a memfs mount, "copy_session" creates many sessions
+quickly, and "trace" logs the module's calls.
 """
 
 import json
@@ -16,6 +17,27 @@ def load(client, folder: str, target: str) -> None:
         path = f"{target}/{file.relative_to(folder)}"
         client.ensure_parent_dirs(path)
         client.write(path, file.read_bytes())
+
+
+def copy_session(client, sessions: str, source: str, *targets: str) -> None:
+    """Copies a session within the directory `sessions`. One lock covers all writes, which saves most S3 requests."""
+    ctx = {"account_id": sessions.split("/")[2]}
+    directories, files = [""], {}
+    for directory in directories:
+        for entry in client.ls(f"{sessions}/{source}{directory}", ctx=ctx):
+            path = f"{directory}/{entry['name']}"
+            if entry["isDir"]:
+                directories.append(path)
+            elif ".ovlock" not in path:
+                files[path] = client.read(f"{sessions}/{source}{path}", ctx=ctx)
+    lease = client.pathlock_acquire_tree(ctx, sessions)
+    locked = ctx | {"lease_ref": lease["lease_ref"]}
+    for target in targets:
+        for directory in directories:
+            client.mkdir(f"{sessions}/{target}{directory}", ctx=locked)
+        for path, data in files.items():
+            client.write(f"{sessions}/{target}{path}", data.replace(source.encode(), target.encode()), ctx=locked)
+    client.pathlock_release(ctx, lease)
 
 
 def trace(client, log_file: str) -> None:
@@ -51,7 +73,7 @@ def execute(*_signal) -> None:
     from openviking.storage.viking_fs import get_viking_fs
 
     name, *arguments = json.loads(Path("command").read_text())
-    {"load": load, "trace": trace}[name](get_viking_fs().agfs, *arguments)
+    {"load": load, "copy_session": copy_session, "trace": trace}[name](get_viking_fs().agfs, *arguments)
     Path("command").unlink()
 
 

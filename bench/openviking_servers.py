@@ -9,6 +9,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent_turn import API_KEYS
 from delayed_s3 import KEY, SECRET, DelayedBucket
 from harness.config import HITS
 from harness.fake_models import FakeModels
@@ -17,6 +18,7 @@ from harness.openviking_server import Server, poll, s3_storage
 from harness.redis_server import RedisServer
 from openviking_rows import write_tree
 from paired import in_parallel
+from store_tls import trust_variables
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
@@ -70,7 +72,7 @@ class BenchServer(Server):
     """A server under openviking_launcher.py. `requests` is the log of its S3 requests."""
 
     def __init__(self, *arguments, **variables):
-        super().__init__(*arguments, **variables)
+        super().__init__(*arguments, **trust_variables(), **variables)
         self.requests, self.proxy = [], None
         self.launcher = [Path(__file__).with_name("openviking_launcher.py")]
 
@@ -79,6 +81,15 @@ class BenchServer(Server):
         file.write_text(json.dumps(words))
         self.process.send_signal(signal.SIGUSR1)
         poll(lambda: self._is_ready() and not file.exists(), f"the command {words[0]}")
+
+    @contextlib.contextmanager
+    def without_delay(self):
+        """S3 answers at once during the block, so that preparations take little time."""
+        if self.proxy:
+            self.proxy.is_delaying = lambda: False
+        yield
+        if self.proxy:
+            self.proxy.is_delaying = lambda: True
 
     def cpu_s(self) -> float:
         """The CPU time of all of the server's threads so far. /proc/PID/stat is too coarse for an idle server."""
@@ -98,9 +109,9 @@ class Servers:
     Each starts with a copy of the resource under each name in `trees`. `work` is an empty directory.
     """
 
-    def __init__(self, work: Path, backend: str, names: list[str], trees: list[str]):
+    def __init__(self, work: Path, backend: str, names: list[str], trees: list[str], has_api_keys: bool = False):
         self._work, self._backend, self._names, self._trees = work, backend, names, trees
-        self._template = work / "template"
+        self._template, self._has_api_keys = work / "template", has_api_keys
         self.by_name: dict[str, BenchServer] = {}
 
     def __enter__(self):
@@ -115,7 +126,7 @@ class Servers:
                 self._redis = stack.enter_context(RedisServer())
             for name in self._names:
                 self.by_name[name] = stack.enter_context(self._create(name))
-            in_parallel(BenchServer.start, self.by_name.values())
+            in_parallel(self._start, self.by_name.values())
             if floor := self.by_name.get("floor"):
                 for tree in self._trees:
                     shutil.copytree(self._template, floor.folder / "resources" / tree)
@@ -125,6 +136,11 @@ class Servers:
 
     def __exit__(self, *error):
         self._resources.__exit__(*error)
+
+    @staticmethod
+    def _start(server: BenchServer) -> None:
+        with server.without_delay():
+            server.start()
 
     def _create(self, name: str) -> BenchServer:
         variant, settings, proxy = VARIANTS[name], self._models.settings(), None
@@ -136,6 +152,8 @@ class Servers:
         elif self._backend == "s3":
             proxy = self._bucket.proxy()
             agfs |= s3_storage(proxy.endpoint, KEY, SECRET, prefix=name)["agfs"]
+        if self._has_api_keys:
+            settings["server"] = API_KEYS
         if name == "redis":
             settings["cache"], agfs["cachefs"] = redis_section(self._redis), UPSTREAM_CACHEFS
         python = (NO_SYNC if variant.unsynced or not variant.defaults else {}) | (

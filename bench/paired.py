@@ -126,7 +126,7 @@ def progress(text: str) -> None:
 def print_targets(values: dict, targets: dict[str, str]) -> None:
     print()
     for key, target in targets.items():
-        print(f"{key:28}{'not run' if values.get(key) is None else values[key]:>9}  {target}".rstrip())
+        print(f"{key:34}{'not run' if values.get(key) is None else values[key]:>9}  {target}".rstrip())
 
 
 def print_table(title: str, rows: dict[str, dict]) -> None:

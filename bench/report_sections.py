@@ -54,7 +54,41 @@ OPENVIKING_ROWS = [
     Row("tuned: S3 data requests, sum of the warm rows", "s3_warm_requests"),
     Row("tuned: time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
 ]
+TURN_REQUESTS = {
+    "recall": "recall",
+    "paused_recall": "recall after a 30 s pause",
+    "batch": "batch of two messages",
+    "paused_batch": "batch after a 30 s pause",
+}
+TURN_TARGETS = [
+    Row("CPU time of a recall after the pause / upstream's; target ≤ 1", "paused_recall_cpu_over_upstream"),
+    Row("speed-up of a recall after the pause; target ≥ 4", "paused_recall_speedup"),
+    Row("speed-up of a batch after the pause; target ≥ 10", "paused_batch_speedup"),
+]
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
+
+
+def measured(result: dict, *rows: Row) -> str:
+    """Like figures(), but omits the rows that the benchmark did not have when it made `result`."""
+    return figures(result, *(row for row in rows if row.key in result))
+
+
+def turns(result: dict) -> list[str]:
+    def cells(row: dict) -> list:
+        ours, ratio = DEFAULTS["s3"]
+        return [
+            *map(row["median_ms"].get, ("upstream_default", ours)),
+            *(with_spread(row["ratios"].get(key), row["spread"].get(key)) for key in (ratio, "cpu_over_upstream")),
+            *(with_spread(row["ratios"].get(key), row["spread"].get(key)) for key in ("speedup", "vs_redis")),
+        ]
+
+    header = ["an agent's turn on S3", "upstream, ms", "RAGFS, ms", "speed-up", "our CPU time / upstream's"]
+    header += ["tuned speed-up", "tuned, over upstream with its Redis cache"]
+    rows = result.get("turns", {})
+    return [
+        table(header, ([label, *cells(rows[name])] for name, label in TURN_REQUESTS.items() if name in rows)),
+        measured(result, *TURN_TARGETS),
+    ]
 
 
 def openviking(result: dict) -> list[str]:
@@ -90,9 +124,10 @@ def openviking(result: dict) -> list[str]:
         "path locks in memory and do not sync. Ours then has `content_revalidate_ms: 60000`, and upstream its "
         "`content_cache`.\n"
         "The control compares the tuned upstream with itself, so its distance from 1 shows the error.",
+        *turns(result),
         requests("local", "local disk"),
         requests("s3", f"S3, {result['s3_latency_ms']} ms per request"),
-        figures(result, *(row for row in OPENVIKING_ROWS if row.key in result)),
+        measured(result, *OPENVIKING_ROWS),
     ]
 
 
@@ -129,17 +164,26 @@ FLEET_ROWS = [
 def fleet(result: dict) -> list[str]:
     return [
         f"Objects: {result['keys']:,}, of which {result['files']:,} are read.",
-        figures(result, *(row for row in FLEET_ROWS if row.key in result)),
+        measured(result, *FLEET_ROWS),
     ]
 
 
 def agents(result: dict) -> list[str]:
     details = {
+        "recall_ms": "recall, ms",
+        "batch_ms": "batch, ms",
         "median_ms": "median, ms",
         "p99_ms": "p99, ms",
         "cpu_ms": "CPU per request, ms",
+        "cpu_ms_per_turn": "CPU per turn, ms",
         "s3_per_read": "S3 requests per read",
+        "s3_per_turn": "S3 requests per turn",
+        "connects_per_turn": "new connections per turn",
     }
+    # The results of 0.9 have another turn, and no part "paused".
+    turn = "a recall and a batch of two messages"
+    if "paused" not in result:
+        turn = "three reads and two messages; one in ten adds a commit and a new file"
 
     def load(name: str) -> list:
         rows = {count: servers.get(name, {}) for count, servers in result["load"].items()}
@@ -157,7 +201,7 @@ def agents(result: dict) -> list[str]:
     slow = {"idle_ms": "cached read, idle, ms", "busy_ms": "beside the agents, ms", "turns_per_s": "turns per second"}
     blocks = [
         "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
-        "A turn is three reads and two messages; one in ten adds a commit and a new file. "
+        f"A turn is {turn}. "
         f"S3 adds {result['s3_latency_ms']} ms per request. The locks are files, unless a row says otherwise. "
         "Upstream has no backup.",
     ]
@@ -170,6 +214,18 @@ def agents(result: dict) -> list[str]:
         table(
             ["server", *(f"{count} agent{'s' * (count != '1')}" for count in result["load"]), *details.values()],
             ([label, *load(name)] for name, label in AGENT_SERVERS.items()),
+        ),
+        table(
+            ["one agent after a 30 s pause", "recall, ms", "batch, ms"],
+            (
+                [AGENT_SERVERS[name], row["recall_ms"], row["batch_ms"]]
+                for name, row in result.get("paused", {}).items()
+            ),
+        ),
+        measured(
+            result,
+            Row("S3, default settings: new connections per turn of 64 agents; target ≤ 1", "connects_per_turn"),
+            Row("S3, default settings: turns of 64 agents / turns of 16; target ≥ 0.95", "turns_64_over_16"),
         ),
         "With 16 agents, and 250 ms per S3 request (one pass):",
         table(
@@ -253,6 +309,13 @@ def calls(result: dict) -> list[str]:
         table(
             ["worst row", "speed-up", "RAGFS, µs", "upstream, µs", "synced, µs", "rounds, ours/upstream's", "best"],
             map(cells, scenarios.values()),
+        ),
+        measured(
+            result,
+            Row(
+                "S3, default settings: CPU time of a write after a 30 s pause / upstream's; target ≤ 1.3",
+                "paused_write_cpu_over_upstream",
+            ),
         ),
         "System calls of all threads, with default settings:",
         table(
@@ -384,9 +447,9 @@ def rclone(result: dict) -> list[str]:
     ]
 
 
-def ragfs_columns(measured) -> dict[str, str]:
+def ragfs_columns(names) -> dict[str, str]:
     """The columns for the two values of `content_revalidate_ms`. Results from before that setting have only one."""
-    return {"ragfs": "RAGFS, 60000", **({"checked": "RAGFS, 0"} if "checked" in measured else {})}
+    return {"ragfs": "RAGFS, 60000", **({"checked": "RAGFS, 0"} if "checked" in names else {})}
 
 
 def mount(result: dict) -> list[str]:
@@ -567,6 +630,18 @@ def engines(result: dict) -> list[str]:
     ]
 
 
+TURN_ROUNDS = {
+    "recall": "recall after a batch; target ≤ 8",
+    "new_recall": "the same in a session without archives",
+    "paused_recall": "recall after a 30 s pause",
+    "sqlite_recall": "recall with the production guide's settings and locks in SQLite; target ≤ 3",
+    "batch": "batch of two messages",
+    "paused_batch": "batch after a 30 s pause",
+    "context": "session context after a batch; target ≤ 2",
+    "account": "create an account, with locks in a database",
+}
+
+
 def s3_rounds(result: dict) -> list[str]:
     rows = {
         "message": "add a message",
@@ -591,6 +666,8 @@ def s3_rounds(result: dict) -> list[str]:
         "sqlite_session": "create a session, with locks in SQLite",
         "sqlite_import": "import four files, with locks in SQLite",
     }
+    if "recall" in result:  # the results of 0.9 have another row named "context"
+        rows = TURN_ROUNDS | rows
     chats = {
         "upstream_chat": "upstream on MinIO",
         "minio_chat": "RAGFS on MinIO",
@@ -618,6 +695,9 @@ def s3_rounds(result: dict) -> list[str]:
                 ]
                 for key, label in rows.items()
             ),
+        ),
+        measured(
+            result, Row("requests that create an account / upstream's; target ≤ 1", "account_requests_over_upstream")
         ),
         figures(
             result,

@@ -8,6 +8,7 @@ import report
 import report_baselines
 import report_sections
 from agents_servers import VARIANTS
+from delayed_s3 import CONNECTIONS
 from paired import MIN_PLOTTED_ROUNDS
 from report_speed import Speed, agents_speed, verdict
 from report_summary import RATIOS, speed_of
@@ -16,6 +17,13 @@ from report_summary import RATIOS, speed_of
 def test_the_page_is_generated():
     run = json.loads(report.RESULTS.read_text())
     assert report.PAGE.read_text() == report.page(run), "run bench/report.py"
+
+
+def test_the_page_claims_tls_only_for_results_that_had_it():
+    entries = {"calls": {"result": {}}, "mount": {"error": "exit status 1"}}
+    assert report.connections_note(entries) == ""
+    note = report.connections_note(entries | {"agents": {"result": CONNECTIONS}})
+    assert "In [agents](#agents), it has [TLS" in note and "Elsewhere, it has plain HTTP" in note
 
 
 def test_every_stored_result_has_a_benchmark():

@@ -1,0 +1,122 @@
+"""An agent's turn as OpenViking's own plugins send it, and the user for whom they send it.
+
+A turn is a recall, for which the user waits, and then a batch with the user's message and the model's answer. Each
+request checks its result, because OpenViking answers a recall with status 200 even if it could not read the session.
+"""
+
+import itertools
+from typing import Any
+
+from harness.openviking_environment import RELEASE
+from harness.openviking_server import Api
+
+ROOT_KEY = "root-key"
+API_KEYS = {"root_api_key": ROOT_KEY}  # in the section `server` of ov.conf
+ACCOUNT, USER, FIRST_SESSION = "team", "ada", "first-session"
+PAUSE_S = 30  # a model's answer, or the user's next question
+ARCHIVES, DEDUP_TURNS = 2, 5
+CATEGORIES = ("events", "entities", "preferences", "experiences")
+# Each topic has a memory of each category. Each turn has the next topic, because a recall omits its recent results.
+TOPICS = (
+    "postgres schema migration rollback",
+    "docker image layer registry",
+    "python typing annotation checker",
+    "release changelog version tag",
+    "kernel scheduler latency tracing",
+    "browser stylesheet layout font",
+    "invoice currency rounding ledger",
+    "password rotation vault audit",
+)
+SKILLS = TOPICS[:5]
+# The plugins send these by default. Earlier releases reject the second setting.
+RECALL = {"mode": "context", "purpose": "coding", "dedup_turns": DEDUP_TURNS, "score_threshold": 0.35} | (
+    {"events_time_decay_protection": "30d"} if RELEASE >= (0, 6, 0) else {}
+)
+
+
+def with_key(server: Api, key: str) -> Api:
+    return Api(server.port, {"Authorization": f"Bearer {key}"})
+
+
+def create_account(server: Api, account: str = ACCOUNT) -> Api:
+    """Returns a client with the key of the account's first user. The server must have API_KEYS."""
+    created = with_key(server, ROOT_KEY).call("POST", "admin/accounts", {"account_id": account, "admin_user_id": USER})
+    return with_key(server, created["user_key"])
+
+
+def add_memories_and_skills(api: Api) -> None:
+    """Returns when the user of `api` has 32 memories and five skills, and a search finds them."""
+    for category in CATEGORIES:
+        folder = f"viking://~/memories/{category}"
+        memories = [
+            {"uri": f"{folder}/{topic.split()[0]}.md", "content": f"{topic}.\n" * 12, "mode": "create"}
+            for topic in TOPICS
+        ]
+        api.call("POST", "fs/mkdir", {"uri": folder})
+        api.call("POST", "content/batch-write", {"root_uri": folder, "operations": memories})
+    for topic in SKILLS:
+        skill = {"name": topic.split()[0], "description": topic, "content": f"# Steps\n\n{topic}.\n"}
+        api.call("POST", "skills", {"data": skill})
+    api.wait_for_queues()
+
+
+class Conversation:
+    """One session of the user of `api`. Only one thread at a time may use it."""
+
+    def __init__(self, api: Api, session: str, first_topic: int = 0) -> None:
+        self.api, self.session = api, session
+        self._topics = itertools.islice(itertools.cycle(TOPICS), first_topic, None)
+        self._topic = TOPICS[0]
+
+    def prepare(self, archives: int = ARCHIVES) -> None:
+        """Creates the session with its archives, and with two messages that are not archived."""
+        for _ in range(archives):
+            self.batch()
+            self.api.call("POST", f"sessions/{self.session}/commit", {})
+            self.api.wait_for_queues()
+        self.batch()
+
+    def next_recall(self) -> tuple[str, dict[str, Any]]:
+        """The path and body of a recall on the next topic."""
+        self._topic = next(self._topics)
+        return "search/search", {**RECALL, "query": f"{self._topic}?", "session_id": self.session}
+
+    def next_batch(self) -> tuple[str, dict[str, Any]]:
+        texts = {"user": f"{self._topic}?", "assistant": f"These are my notes on {self._topic}.\n" * 8}
+        messages = [{"role": role, "parts": [{"type": "text", "text": text}]} for role, text in texts.items()]
+        return f"sessions/{self.session}/messages/batch", {"messages": messages}
+
+    @staticmethod
+    def is_complete_recall(result: dict[str, Any]) -> bool:
+        """Whether the recall has read the session, found memories and skills, and written its log."""
+        stats = result["stats"]
+        has_found = all(stats["searched"][kind] for kind in (*CATEGORIES, "skills")) and "retrieval_errors" not in stats
+        return has_found and stats["query_expansion"] != "off" and stats["dedup"]["status"] in ("new", "ok")
+
+    @staticmethod
+    def is_complete_batch(result: dict[str, Any]) -> bool:
+        return bool(result["added"] == 2)
+
+    def recall(self) -> None:
+        result = self.api.call("POST", *self.next_recall())
+        assert self.is_complete_recall(result), result
+
+    def batch(self) -> None:
+        result = self.api.call("POST", *self.next_batch())
+        assert self.is_complete_batch(result), result
+
+    def context(self) -> None:
+        assert self.api.call("GET", f"sessions/{self.session}/context")["messages"]
+
+    def turn(self) -> None:
+        self.recall()
+        self.batch()
+
+
+def prepare_user(api: Api) -> Conversation:
+    """Gives a new user the memories, the skills and a session, which then takes one turn."""
+    add_memories_and_skills(api)
+    conversation = Conversation(api, FIRST_SESSION)
+    conversation.prepare()
+    conversation.turn()
+    return conversation
