@@ -41,6 +41,8 @@ def _file(name: str) -> str:
 def server_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3  # the proxy charges one round trip for the handshake
+    # Some systems prefer P-384, whose key exchange costs the proxy 25 times as much CPU time.
+    context.set_ecdh_curve("prime256v1")
     context.load_cert_chain(_file("server.pem"), _file("server.key"))
     return context
 
