@@ -36,7 +36,7 @@ class Tally:
         is_conflict = status == CONFLICT and re.search(LOCKED_PATH, text)
         outcome = "ok" if is_ok else "conflicts" if is_conflict else "failed"
         if outcome == "failed":
-            progress(f"{self._name}: {method} {path}: {status} {text[:300]!r}")
+            progress(f"{self._name}: {method} {path}: {status} {text[-1200:]!r}")  # a recall ends with its statistics
         with self._lock:
             self.outcomes[outcome] += 1
             self.times_ms[path.rpartition("/")[2]].append(took_ms)

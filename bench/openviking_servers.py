@@ -91,6 +91,10 @@ class BenchServer(Server):
         if self.proxy:
             self.proxy.is_delaying = lambda: True
 
+    def connections(self) -> int:
+        """The number of connections that the server has opened to S3."""
+        return self.proxy.connections if self.proxy else 0
+
     def cpu_s(self) -> float:
         """The CPU time of all of the server's threads so far. /proc/PID/stat is too coarse for an idle server."""
         clock = ctypes.c_int()

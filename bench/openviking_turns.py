@@ -32,11 +32,11 @@ class Measurement:
         self._connections: dict[str, list[int]] = defaultdict(list)
 
     def add(self, name: str, server: BenchServer, request: Callable[[], None]) -> None:
-        cpu_s, connections = server.cpu_s(), server.proxy.connections
+        cpu_s, connections = server.cpu_s(), server.connections()
         take_turn(request, server.requests, self._times[name], warm=False)
         time.sleep(BACKGROUND_S)
         self._cpu[name].rounds_s.append(server.cpu_s() - cpu_s)
-        self._connections[name].append(server.proxy.connections - connections)
+        self._connections[name].append(server.connections() - connections)
 
     def result(self) -> dict[str, Any]:
         quartiles = {
