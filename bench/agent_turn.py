@@ -34,14 +34,21 @@ RECALL = {"mode": "context", "purpose": "coding", "dedup_turns": DEDUP_TURNS, "s
 )
 
 
-def with_key(server: Api, key: str) -> Api:
-    return Api(server.port, {"Authorization": f"Bearer {key}"})
+class User(Api):
+    """A client with an API key. The server must have API_KEYS."""
+
+    def __init__(self, server: Api, key: str) -> None:
+        super().__init__(server.port, {"Authorization": f"Bearer {key}"})
+
+    def wait_for_queues(self) -> None:
+        """Uses the root key, because for a user 0.6.0 waits only for that account's tasks, in steps of 5 s."""
+        Api.wait_for_queues(User(self, ROOT_KEY))
 
 
-def create_account(server: Api, account: str = ACCOUNT) -> Api:
-    """Returns a client with the key of the account's first user. The server must have API_KEYS."""
-    created = with_key(server, ROOT_KEY).call("POST", "admin/accounts", {"account_id": account, "admin_user_id": USER})
-    return with_key(server, created["user_key"])
+def create_account(server: Api, account: str = ACCOUNT) -> User:
+    """Returns the account's first user."""
+    created = User(server, ROOT_KEY).call("POST", "admin/accounts", {"account_id": account, "admin_user_id": USER})
+    return User(server, created["user_key"])
 
 
 def add_memories_and_skills(api: Api) -> None:
@@ -52,11 +59,11 @@ def add_memories_and_skills(api: Api) -> None:
             {"uri": f"{folder}/{topic.split()[0]}.md", "content": f"{topic}.\n" * 12, "mode": "create"}
             for topic in TOPICS
         ]
-        api.call("POST", "fs/mkdir", {"uri": folder})
-        api.call("POST", "content/batch-write", {"root_uri": folder, "operations": memories})
+        api.call("POST", "content/write", {**memories[0], "wait": True})  # a batch needs an existing directory
+        api.call("POST", "content/batch-write", {"root_uri": folder, "operations": memories[1:]})
     for topic in SKILLS:
         skill = {"name": topic.split()[0], "description": topic, "content": f"# Steps\n\n{topic}.\n"}
-        api.call("POST", "skills", {"data": skill})
+        api.call("POST", "skills", {"data": skill, "wait": True})
     api.wait_for_queues()
 
 
@@ -72,8 +79,8 @@ class Conversation:
         """Creates the session with its archives, and with two messages that are not archived."""
         for _ in range(archives):
             self.batch()
-            self.api.call("POST", f"sessions/{self.session}/commit", {})
-            self.api.wait_for_queues()
+            self.api.wait_for_task(self.api.call("POST", f"sessions/{self.session}/commit", {})["task_id"])
+        self.api.wait_for_queues()
         self.batch()
 
     def next_recall(self) -> tuple[str, dict[str, Any]]:
