@@ -4,12 +4,10 @@ Each row has a new file system with default settings, which has already written 
 epoch record count as requests, but not as rounds, because they run in the background.
 """
 
-import asyncio
 import gc
 import io
 import random
 import tempfile
-import threading
 import urllib.parse
 from collections.abc import Callable
 from pathlib import Path
@@ -19,7 +17,7 @@ import fsspec
 import numpy
 import pandas
 
-from delayed_s3 import BUCKET, into_rounds
+from delayed_s3 import BUCKET, into_rounds, tls_proxy
 from harness.delaying_proxy import DelayingProxy
 from paired import print_table
 
@@ -97,13 +95,11 @@ def count(name: str, proxy: DelayingProxy, direct: Any, tree: Path) -> dict[str,
 
 def measure_requests(direct_endpoint: str) -> dict[str, Any]:
     """Returns the keys of TARGETS, and all counts of both file systems."""
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, daemon=True).start()
     port = urllib.parse.urlsplit(direct_endpoint).port or 80
     direct = fsspec.filesystem("s3", endpoint_url=direct_endpoint, use_listings_cache=False)
     with tempfile.TemporaryDirectory() as folder:
         make_tree(Path(folder))
-        ours, peer = (count(fs, DelayingProxy(port, loop, LATENCY_MS), direct, Path(folder)) for fs in ("ragfs", "s3"))
+        ours, peer = (count(fs, tls_proxy(port, LATENCY_MS), direct, Path(folder)) for fs in ("ragfs", "s3"))
     rows = {row: ours[row] | {f"s3fs_{unit}": value for unit, value in peer[row].items()} for row in ours}
     print_table("S3 requests and rounds", rows)
     return {
