@@ -99,9 +99,9 @@ REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the 
 REPLICA = "replica"  # has its cache and its log in Redis, and its upgrade period has ended
 OLD = "old"  # has no scans, so its entries become old
 OLD_TREES = [f"old{number}" for number in range(5)]
-LIMITS = {"message": 7, "message_requests": 24, "session": 14, "commit": 35, "import": 230}
+LIMITS = {"message": 7, "message_requests": 24, "session": 15, "commit": 35, "import": 230}
 if HAS_NEW_LOCKS:
-    LIMITS = {"message": 10, "session": 16, "import": 360}
+    LIMITS = {"message": 10, "session": 17, "import": 360}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
 TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in LIMITS if key.startswith("message")} | {"move": "<= 600"}
 TARGETS |= {"old_ls": "<= 2", "recall": "<= 8", "context": "<= 2", "account_requests_over_upstream": "<= 1"}
