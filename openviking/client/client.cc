@@ -7,6 +7,7 @@
 #include "openviking/client/module_log.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs::openviking {
@@ -73,7 +74,7 @@ void Client::close() {
   if (closed_.exchange(true)) return;
   if (control_ != nullptr) control_->stop();
   mounts_.stop_caching();  // for later mounts
-  (void)instance_->close(Deadline::in_ms(kTimeoutMs));
+  (void)instance_->close(Deadline::in_ms(with_slack(kTimeoutMs)));
 }
 
 }  // namespace ragfs::openviking

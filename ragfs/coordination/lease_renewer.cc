@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/slack.h"
+
 namespace ragfs {
 namespace {
 
@@ -51,8 +53,8 @@ bool LeaseRenewer::renew_for_read(int64_t ring_timeout_ms, Deadline deadline) {
   const int64_t start_ns = options_.clock->monotonic_ns();
   epochs_.renew_for_read(start_ns, deadline);
   if (follower_.is_blocked()) return false;
-  catch_up(start_ns, ring_timeout_ms, Deadline::earlier(deadline, Deadline::in_ms(LogFollower::kRequestTimeoutMs)),
-           deadline);
+  catch_up(start_ns, ring_timeout_ms,
+           Deadline::earlier(deadline, Deadline::in_ms(with_slack(LogFollower::kRequestTimeoutMs))), deadline);
   if (!polls_ahead_.load() && task_.has_thread() && !follower_.session()->is_ring) (void)task_.wake();
   return follower_.covers(start_ns);
 }

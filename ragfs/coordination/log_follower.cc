@@ -8,6 +8,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/slack.h"
 
 namespace ragfs {
 namespace {
@@ -208,7 +209,7 @@ Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry
   const Stamp applied = view_.now();
   const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;
   const int64_t sent_ns = clock_.monotonic_ns();
-  const Deadline timeout = Deadline::in_ms(session.is_ring ? ring_timeout_ms : kRequestTimeoutMs);
+  const Deadline timeout = Deadline::in_ms(session.is_ring ? ring_timeout_ms : with_slack(kRequestTimeoutMs));
   Result<LogReply> reply = session.grant.log->exchange(after, entry, Deadline::earlier(deadline, timeout));
   if (!reply) {
     if (!caller_gave_up(deadline)) note_log_failure(session, reply.error());
@@ -292,7 +293,7 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
     if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) {
       request_floor(FloorCause::presence_lapsed);
     }
-    presence_until_ns_ = std::max(presence_until_ns_, sent_ns + usable_lease_ns(kLeaseMs * kNsPerMs));
+    presence_until_ns_ = std::max(presence_until_ns_, sent_ns + usable_lease_ns(with_slack(kLeaseMs) * kNsPerMs));
   } else {
     presence_until_ns_ = INT64_MIN;
   }

@@ -7,6 +7,7 @@
 #include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 
@@ -40,7 +41,8 @@ Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
     // Several threads may look for readers with another log at the same time. Each of their results is valid, so keep
     // the first result.
     int64_t unset = -1;
-    session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
+    const Deadline presence_lease_end = Deadline::in_ms(with_slack(kLeaseMs));
+    session.writable_at_ns.compare_exchange_strong(unset, waits ? presence_lease_end.at_monotonic_ns() : 0);
   }
   if (sleep_before_deadline(Deadline::at_ns(session.writable_at_ns), deadline)) return {};
   return fail(ErrorCode::timeout, "timed out while waiting for another process to stop serving its cache");

@@ -9,6 +9,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/encryption/gated_file_system.h"
 #include "ragfs/encryption/storage_sample.h"
@@ -183,7 +184,7 @@ Result<void> EncryptedFileSystem::check_storage() {
 
 Result<GuardState> read_guard_at_start(FileSystem& backend) {
   constexpr int64_t kTimeoutMs = 1'000;
-  return read_guard(backend, Deadline::in_ms(kTimeoutMs));
+  return read_guard(backend, Deadline::in_ms(with_slack(kTimeoutMs)));
 }
 
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,

@@ -20,6 +20,7 @@ TESTS = ROOT / "tests"  # a child process needs this in PYTHONPATH to import the
 BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/debug")
 CLANG_BUILD = ROOT / "build" / "clang"
 FULL = os.environ.get("RAGFS_TEST_FULL") == "1"
+SLACK_S = int(os.environ.get("RAGFS_TEST_SLACK_MS", "0")) / 1000  # see ragfs/base/slack.h
 JOBS = int(os.environ.get("RAGFS_BUILD_JOBS") or min(3, os.cpu_count() or 2))
 
 

@@ -294,6 +294,7 @@ def test_sigterm_under_load():
                 assert not (server.data / name).exists(), f"{name} was rejected but exists"
 
 
+@pytest.mark.realtime  # the kernel repeats the packet after 1 s and 3 s, and the server waits for 4 s
 def test_sigterm_answers_a_client_that_is_still_connecting(server):
     """The client loses the server's first SYN-ACK, so its handshake ends only after new connections are refused."""
     ip_minttl = 21  # this socket option drops the packets with a lower TTL

@@ -61,6 +61,7 @@ def test_every_kind_of_process_writes_and_has_hits(storage, stack):
 
 
 @pytest.mark.seeded
+@pytest.mark.no_slack  # the stopped worker must lose its presence lease
 def test_no_stale_read_while_workers_are_killed_and_stopped(tmp_path, stack):
     tree = local_tree(tmp_path / "tree")
     parent, second, third = (stack.enter_context(Node(tree, options=UNLOCKED)) for _ in range(3))

@@ -8,6 +8,8 @@ import json
 from pathlib import Path
 
 import oracle
+import pytest
+
 from harness.config import agfs_config
 from harness.support import BUILD, reserved_port
 from harness.workers import EMBEDDED, SCRIPTS, embedded_cache, run_python, run_script
@@ -148,6 +150,7 @@ def test_rejects_unusable_provider_libraries():
     assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libfake_provider.so") == "done"
 
 
+@pytest.mark.no_slack  # the cache must abandon its calls to the hanging store
 def test_provider_library_is_coherent_after_a_rollback_or_hang():
     run_script(
         "provider_library.py",

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
 from harness.stalling_proxy import StallingProxy
-from harness.support import wait_until
+from harness.support import SLACK_S, wait_until
 
 stand_in.install()
 import ragfs_asyncio  # noqa: E402
@@ -337,7 +337,7 @@ def interrupt_redis(port: int) -> None:
     expect_interrupt(client.pathlock_acquire_exact, {}, "/local/a/f", stalled=proxy.stalled)
     expect_interrupt(client.write, "/queue/first/enqueue", b"x")
     expect_interrupt(client.read, "/queue/first/dequeue")
-    expect_timeout(5, client.read, "/queue/first/size")
+    expect_timeout(5 + SLACK_S, client.read, "/queue/first/size")
     proxy.resume()
     proxy.release()
     assert wait_until(lambda: not isinstance(client.read_many(["/queue/first/size"])[0], Exception))

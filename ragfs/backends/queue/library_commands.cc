@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 
 namespace ragfs::redis {
 
@@ -18,7 +19,8 @@ Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string
     auto commands = std::make_shared<LibraryCommands>(std::move(library));
     // A library may export the script function and still reject scripts, so run one. Only not_supported fails the open,
     // because any other error may be temporary.
-    const auto probe = commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(kProbeTimeoutMs));
+    const auto probe =
+        commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(with_slack(kProbeTimeoutMs)));
     if (probe || probe.error().code != ErrorCode::not_supported) return commands;
   }
   return fail(ErrorCode::config,

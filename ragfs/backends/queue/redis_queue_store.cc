@@ -13,6 +13,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::redis {
@@ -224,7 +225,7 @@ std::string RedisQueueStore::alive_key(std::string_view instance) const {
 }
 
 Result<RespValue> RedisQueueStore::call(std::initializer_list<std::string_view> words) {
-  auto reply = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeoutMs));
+  auto reply = redis_->call(words, Repeat::yes, Deadline::in_ms(with_slack(kTimeoutMs)));
   if (!reply) return io_error(reply.error());
   return reply;
 }
@@ -234,7 +235,7 @@ Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_vi
                                        const std::vector<std::string>& arguments) {
   // Retrying the take script could dequeue a second message. The other scripts are idempotent.
   const Repeat repeat = &script == &take_ ? Repeat::no : Repeat::yes;
-  auto reply = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeoutMs));
+  auto reply = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(with_slack(kTimeoutMs)));
   if (!reply) return io_error(reply.error());
   if (reply->is_null()) return queue_not_found(queue);
   return reply;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -242,7 +243,7 @@ Result<RespValue> RedisLockStore::run(const redis::RedisScript& script, const st
                                       std::vector<std::string> arguments) {
   std::vector<std::string> keys;
   for (const std::string& path : paths) keys.push_back(key_of(path));
-  auto reply = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
+  auto reply = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(with_slack(kTimeoutMs)));
   if (reply) return reply;
   return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + reply.error().text());
 }

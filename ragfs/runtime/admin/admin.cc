@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/locks/path_locks.h"
@@ -72,7 +73,7 @@ Result<Json> admin_health(const AdminCall& call) {
   if (call.instance.is_caching()) {
     call.cache().provider().test_disks(Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kDiskTestWaitMs)));
   }
-  const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kHealthWaitMs));
+  const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(with_slack(kHealthWaitMs)));
   HealthReport report = call.instance.health().check_now(until);
   if (call.fuse.health) report.components.push_back(call.fuse.health());
   return Json{{"components", components_json(report)}};
@@ -135,7 +136,7 @@ Result<Json> admin_invalidate(const AdminCall& call) {
   }
   RAGFS_RETURN_IF_ERROR(call.instance.invalidate(path));
   // A missing path is no error, because another program may have removed it.
-  const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kLookupTimeoutMs)),
+  const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(with_slack(kLookupTimeoutMs))),
                        .bypass = {.cache = true}};
   const bool is_missing = !call.instance.fs().exists(lookup, path).value_or(true);
   Json reply{{"message", "invalidated"}, {"is_missing", is_missing}};
@@ -206,7 +207,7 @@ Result<Json> admin_warm(const AdminCall& call) {
 bool may_have_account(const AdminCall& call, std::string_view account) {
   Context ctx = call.ctx;
   ctx.bypass.cache = true;
-  ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookupTimeoutMs));
+  ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(with_slack(kLookupTimeoutMs)));
   return std::ranges::any_of(call.instance.table().mounts(), [&](const Mount& mount) {
     const Result<Path> path = Path::join(mount.path, account);
     if (!path || mount.file_system->traits().is_control()) return false;

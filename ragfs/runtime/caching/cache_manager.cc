@@ -9,6 +9,7 @@
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/caching/mode_log.h"
@@ -111,7 +112,7 @@ CacheManager::CacheManager(Config config, std::shared_ptr<Log> log, std::shared_
 
 CacheManager::~CacheManager() {
   constexpr int64_t kTimeoutMs = 1'000;
-  (void)close(Deadline::in_ms(kTimeoutMs));
+  (void)close(Deadline::in_ms(with_slack(kTimeoutMs)));
 }
 
 Result<std::unique_ptr<CacheManager>> CacheManager::open(const Config& config, std::vector<std::string>& warnings,
@@ -199,7 +200,9 @@ ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
 Result<void> CacheManager::wrap(OpenedMount& mount, std::vector<std::string>& warnings) {
   LocalRoot* const root = mount.backend->services().local_root;
   const auto backend = std::make_shared<BackendFileSystem>(
-      mount.backend, log_slow_calls(log_, config_.log.slow_operation_ms, mount.path));
+      mount.backend,
+      log_slow_calls(log_, with_slack_if_default(config_.log.slow_operation_ms, LogConfig().slow_operation_ms),
+                     mount.path));
   const MountPlan plan{.backend = backend,
                        .tree = with_canonical_paths({mount.config, mount.backend}),
                        .config = make_mount_cache_config(mount, config_, provider().capabilities(), log_),

@@ -12,6 +12,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/coordination/epoch/record_log_source.h"
 #include "ragfs/coordination/redis/redis_log.h"
 #include "ragfs/json/json.h"
@@ -33,7 +34,7 @@ Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_
     RAGFS_RETURN_IF_ERROR(client);
     options.open_redis = [client = *std::move(client), prefix = server.key_prefix, tree_hash = options.tree.tree_hash](
                              std::string_view id, Deadline deadline) {
-      return open_redis_log(client, prefix, tree_hash, id, deadline);
+      return open_redis_log(client, prefix, tree_hash, id, deadline, with_slack(kRedisLogTimeoutMs));
     };
   }
   return {};

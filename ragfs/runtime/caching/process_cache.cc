@@ -11,9 +11,11 @@
 #include "ragfs/backend.h"
 #include "ragfs/base/exhaustion.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/config/provider_settings.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/caching/tree_watch.h"
@@ -81,10 +83,13 @@ CacheCoreConfig core_config(const CacheConfig& cache) {
   out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;
   out.hot_keys = cache.hot_keys;
   out.warm_on_start = cache.warm_on_start && cache.hot_keys && enables_cache(cache);
-  out.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
+  out.guard.operation_timeout_ms = with_slack_if_default(cache.effective_operation_timeout_ms(),
+                                                         provider_settings(cache.provider).default_timeout_ms);
   if (provider_descriptor(cache.provider).is_engine)
     out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
   out.guard.abandon = cache.failure_mode == "strict" ? Abandon::gets : Abandon::all;
+  // A test's slack also covers a late call, which would otherwise make the next calls give up within milliseconds.
+  if (slack_ms() > 0) out.guard.abandon = Abandon::nothing;
   out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
   return out;
 }
@@ -196,7 +201,7 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
     default_memory_->set_capacity(EmbeddedSection::kLocalDramBytes);
   }
   // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
-  const Result<void> healthy = provider_->health(Deadline::in_ms(start_timeout_ms(config)));
+  const Result<void> healthy = provider_->health(Deadline::in_ms(with_slack(start_timeout_ms(config))));
   if (healthy) return {};
   if (cache.failure_mode == "strict") {
     return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);

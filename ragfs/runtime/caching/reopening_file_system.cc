@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "ragfs/backends/local/local_root.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/runtime/caching/tree_watch.h"
 
 namespace ragfs {
@@ -13,7 +14,7 @@ using WatchProgress = DirectoryWatcher::Progress;
 constexpr int64_t kCatchUpMs = 1'000;
 
 WatchProgress catch_up(const ReopenableParts& parts) {
-  return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(kCatchUpMs);
+  return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(with_slack(kCatchUpMs));
 }
 
 // True if the watcher proves that the root directory has not been replaced. A watcher stops when its path leads to

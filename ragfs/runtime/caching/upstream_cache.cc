@@ -13,6 +13,7 @@
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/clients/dynamic/provider_library.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/fs/file_system_wrapper.h"
@@ -192,7 +193,7 @@ void UpstreamCache::record_result(const Result<void>& result) {
 
 Result<void> UpstreamCache::invalidate() {
   Result<void> done = open_library();
-  if (done) done = invalidate_entries(Deadline::in_ms(kUpstreamTimeoutMs));
+  if (done) done = invalidate_entries(Deadline::in_ms(with_slack(kUpstreamTimeoutMs)));
   if (!task_.stopping()) record_result(done);
   return done;
 }
@@ -209,7 +210,7 @@ Result<void> UpstreamCache::invalidate_within(int64_t timeout_ms) {
 
 void UpstreamCache::invalidate_after_mutation() {
   if (state() == State::healthy) {
-    (void)invalidate_within(kUpstreamMutationTimeoutMs);
+    (void)invalidate_within(with_slack(kUpstreamMutationTimeoutMs));
   } else {
     // Ignore a failure, because the invalidation is repeated in the background.
     (void)invalidate_entries(Deadline::in_ms(kUpstreamFailingTimeoutMs));
@@ -240,7 +241,7 @@ void UpstreamCache::finish() {
     if (repeat_at_.is_never() || state_ == State::reported) return;
     repeat_at_ = Deadline::never();
   }
-  if (invalidate_within(kUpstreamMutationTimeoutMs)) return;
+  if (invalidate_within(with_slack(kUpstreamMutationTimeoutMs))) return;
   log_->write(LogLevel::error,
               "action=upstream_invalidation_abandoned reason=\"the cache of OpenViking's own module may hold stale "
               "files. Run `ragfs --config ov.conf cache flush` before that module runs\"");

@@ -9,6 +9,7 @@
 #include <set>
 #include <utility>
 
+#include "ragfs/base/slack.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/health/health_probe.h"
@@ -282,12 +283,12 @@ HealthMonitor::Targets HealthMonitor::update_targets() {
     current.back()->probing = mount.storage.probing;
   }
   if (instance_.is_caching() && !keep(kProviderTarget, 0)) {
-    current.push_back(
-        std::make_shared<Target>(kProviderTarget, instance_.cache()->health_check(), kProviderProbeTimeoutMs));
+    current.push_back(std::make_shared<Target>(kProviderTarget, instance_.cache()->health_check(),
+                                               with_slack(kProviderProbeTimeoutMs)));
   }
   if (instance_.lock_server() != nullptr && !keep(kLockServerTarget, 0)) {
-    current.push_back(
-        std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()), kLockServerProbeTimeoutMs));
+    current.push_back(std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()),
+                                               with_slack(kLockServerProbeTimeoutMs)));
   }
   const ForkSafeLock lock(mutex_);
   if (targets_ == previous) targets_ = current;  // otherwise another thread has just updated them

@@ -24,6 +24,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/base/secret_text.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/build_config.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/config/loader.h"
@@ -226,7 +227,7 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   out.key_prefix = section.key_prefix;
   out.hash_tag = section.hash_tag;
   out.pool_size = section.pool_size;
-  out.connect_timeout_ms = section.connect_timeout_ms;
+  out.connect_timeout_ms = with_slack_if_default(section.connect_timeout_ms, RedisSection().connect_timeout_ms);
   out.read_from_replica = section.read_from_replica;
   out.wait_replicas = section.wait_replicas;
   out.wait_aof = section.wait_aof;

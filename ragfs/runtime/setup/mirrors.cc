@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
@@ -98,7 +99,7 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
     const std::optional<int64_t> compare_ms = is_long_running ? std::optional(config.backup_compare_ms) : std::nullopt;
     mirrors.push_back(std::make_shared<Mirror>(primary, std::move(options), compare_ms, log));
     if (!is_long_running) continue;  // a short command that only reads never opens its backups
-    RAGFS_RETURN_IF_ERROR(mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs)));
+    RAGFS_RETURN_IF_ERROR(mirrors.back()->check_storage(Deadline::in_ms(with_slack(kCheckTimeoutMs))));
   }
   return mirrors;
 }

@@ -11,6 +11,7 @@
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/dynamic/dynamic_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -27,6 +28,7 @@ std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
   constexpr uint64_t kMinBuckets = 8;
   if (disk.directories.empty()) return std::nullopt;
   SecondTierConfig config;
+  config.read_timeout_ms = with_slack(config.read_timeout_ms);
   for (const std::string& directory : disk.directories) {
     DiskTierConfig tier;
     tier.directory = directory;
@@ -104,6 +106,7 @@ Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> 
                                                    const std::shared_ptr<Log>& log) {
   RAGFS_RETURN_IF_ERROR(config);
   if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
+  config->start_wait_ms = with_slack(config->start_wait_ms);
   if (cache.waits_for_engine || cache.failure_mode == "strict") config->start_wait_ms += config->connect_timeout_ms;
   return engine::EngineProvider::create(*std::move(config));
 }

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/slack.h"
 
 namespace ragfs {
 namespace {
@@ -64,7 +65,7 @@ Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, St
   tier->shared_->wake_control_thread.set([raw = tier.get()] { (void)raw->control_.wake(); });
   RAGFS_RETURN_IF_ERROR(tier->control_.wake());
   // Wait briefly, so that a small cache is fully recovered before the first request.
-  const Deadline timeout = Deadline::in_ms(kRecoveryWaitMs);
+  const Deadline timeout = Deadline::in_ms(with_slack(kRecoveryWaitMs));
   for (const auto& shard : tier->shards()) {
     if (shard->disk() != nullptr) shard->disk()->wait_recovered(timeout);
   }
