@@ -9,12 +9,14 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
+import run_with_stalls
 from ctest_progress import Progress
 
 MAX_BATCH_CASES = 40  # they share one timeout
@@ -47,6 +49,20 @@ def outcomes(report: Path) -> dict[str, str]:
             outcome = "skipped" if "skipped" in tags else "passed"
         found[case.get("name")] = outcome
     return found
+
+
+@dataclass(frozen=True)
+class Stalls:
+    """The settings of ./test --stalls."""
+
+    seed: str
+    interval_s: float
+
+    def launcher(self, batch: "Batch") -> list[str]:
+        """Each batch has its own moments, so they do not depend on the other tests that run, or on their order."""
+        if "realtime" in batch.tests[0]["labels"]:
+            return []
+        return [sys.executable, "-IS", run_with_stalls.__file__, f"{self.seed} {batch.name}", str(self.interval_s)]
 
 
 @dataclass
@@ -102,13 +118,17 @@ class Batch:
         return results if is_explained else dict.fromkeys(results, "failed")
 
 
+def shared_prefix(test: dict) -> str | None:
+    """Returns FOLDER.FILE or PROGRAM.SUITE if the case may share a process with the others of that name."""
+    if (is_pytest(test) or "batched" in test["labels"]) and not {"full", "slow"} & test["labels"]:
+        return re.match(r"[^.]+[.][^.]+", test["name"])[0]
+    return None
+
+
 def make_batches(tests: list[dict], folder: Path) -> list[Batch]:
     groups = defaultdict(list)
     for test in tests:
-        key = test["name"]
-        if (is_pytest(test) or "batched" in test["labels"]) and not {"full", "slow"} & test["labels"]:
-            key = re.match(r"[^.]+[.][^.]+", key)[0]  # FOLDER.FILE or PROGRAM.SUITE
-        groups[key, frozenset(test["labels"])].append(test)
+        groups[shared_prefix(test) or test["name"], frozenset(test["labels"])].append(test)
     parts = [
         group[start : start + MAX_BATCH_CASES]
         for group in groups.values()
@@ -150,14 +170,15 @@ def follow(output: Iterable[str], batches: list[Batch], progress: Progress) -> d
     return results
 
 
-def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
+def run_tests(build: Path, tests: list[dict], stalls: Stalls | None = None) -> dict[str, str]:
     """Maps the name of each test to "passed", "failed" or "skipped". A test without a result has failed."""
     folder = build.resolve() / "batches"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     batches = make_batches(tests, folder)
     launcher = mount_isolation(tests)
-    (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
+    registrations = [batch.registration(launcher + (stalls.launcher(batch) if stalls else [])) for batch in batches]
+    (folder / "CTestTestfile.cmake").write_text("".join(registrations))
     # More jobs than cores, because many tests wait for a server.
     jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 3)
     with subprocess.Popen(
@@ -170,4 +191,7 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
         errors="replace",
     ) as ctest:
         results = follow(ctest.stdout, batches, Progress([test["name"] for test in tests]))
+    if stalls:
+        log = (folder / "Testing/Temporary/LastTest.log").read_text(errors="replace")
+        print(f"The tests were paused {log.count(run_with_stalls.REPORT)} times.", flush=True)
     return {test["name"]: results.get(test["name"], "failed") for test in tests}

@@ -15,7 +15,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ctest_batches import run_tests
+from ctest_batches import Stalls, run_tests, shared_prefix
 from ctest_progress import describe_counts
 
 HELP = """\
@@ -24,6 +24,7 @@ levels:
   ./test --integration   other servers and engines, mounts, backups, failing disks, the wheel under OpenViking;
                          linters and ThreadSanitizer; randomized tests with a seed derived from the commit
   ./test --full          everything, at full length
+  ./test --stalls        the first level; pauses the processes of each test for 2.5 s, about every ten seconds
 
 parts of --full:
   long                   the first two levels
@@ -49,9 +50,12 @@ environment:
   CTEST_PARALLEL_LEVEL   number of parallel tests
   RAGFS_BUILD_JOBS       number of parallel compilers
   RAGFS_SKIP_INSTALL=1   install nothing
+  RAGFS_STALL_INTERVAL   the average seconds between two pauses of --stalls
+  RAGFS_STALL_SEED       the seed of their moments; random by default
   RAGFS_STRESS_SEED      the seed of randomized tests
 """
 MAX_SEED = 2**31 - 1
+STALL_INTERVAL_S = 10
 
 
 @dataclass(frozen=True)
@@ -83,6 +87,13 @@ PARTS = {
 DEV = "dev"  # This word is no part of --full, because it only selects another build of the same tests.
 
 
+def stalls_of_environment(parser: argparse.ArgumentParser) -> Stalls:
+    interval = os.environ.get("RAGFS_STALL_INTERVAL") or str(STALL_INTERVAL_S)
+    if not re.fullmatch(r"\d+([.]\d+)?", interval) or float(interval) == 0:
+        parser.error(f"RAGFS_STALL_INTERVAL must be a positive number of seconds, not '{interval}'")
+    return Stalls(os.environ.get("RAGFS_STALL_SEED") or str(random.randint(1, MAX_SEED)), float(interval))
+
+
 def parse_arguments(argv: list[str]) -> argparse.Namespace:
     """Returns the options, with `stages` to run and the `patterns` that select tests."""
     parser = argparse.ArgumentParser(
@@ -100,6 +111,9 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     level = parser.add_mutually_exclusive_group()
     level.add_argument("--integration", action="store_true", help="run the second level")
     level.add_argument("--full", action="store_true", help="run everything at full length")
+    level.add_argument(
+        "--stalls", action="store_const", const=True, help="find quick tests that depend on the machine's speed"
+    )
     parser.add_argument("--list", action="store_true", help="print the names of the selected tests")
     options = parser.parse_intermixed_args(argv)
     options.patterns = [word for word in options.words if word not in (*PARTS, DEV)]
@@ -115,6 +129,11 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
         options.stages = INTEGRATION
     elif options.full:
         options.stages = parts or list(PARTS.values())
+    elif options.stalls:
+        if parts:
+            parser.error("--stalls has no parts")
+        options.stages = QUICK[-1:] if options.patterns else QUICK
+        options.stalls = stalls_of_environment(parser)
     else:
         options.stages = parts or (ALL_LEVELS if options.patterns else QUICK)
     if DEV in options.words:
@@ -237,13 +256,18 @@ def seed_of_commit() -> int:
     return int(commit.stdout, 16) % MAX_SEED + 1
 
 
-def repeat_command(stage: Stage, test: dict) -> str:
+def repeat_command(stage: Stage, test: dict, stalls: Stalls | None) -> str:
     """Returns the shell command that runs one test again with the same build, length and seed."""
     variables = [f"{key}={os.environ[key]}" for key in ("RAGFS_TEST_FULL", "RAGFS_STRESS_SEED") if key in os.environ]
     part = [] if stage.preset == "debug" else [stage.preset]
     if "release" in test["labels"]:
         part.append("release")
-    return shlex.join([*variables, "./test", *part, test["name"] + "$"])
+    pattern = test["name"] + "$"
+    if stalls:
+        variables += [f"RAGFS_STALL_SEED={stalls.seed}", f"RAGFS_STALL_INTERVAL={stalls.interval_s:g}"]
+        part.append("--stalls")
+        pattern = shared_prefix(test) or pattern  # The moments count from the start of the case's batch.
+    return shlex.join([*variables, "./test", *part, pattern])
 
 
 def run_stage(stage: Stage, options: argparse.Namespace, done: set[str]) -> tuple[dict[str, str], list[str]]:
@@ -251,10 +275,10 @@ def run_stage(stage: Stage, options: argparse.Namespace, done: set[str]) -> tupl
     tests = [test for test in prepare(stage, options) if stage.required <= test["labels"] and test["name"] not in done]
     if options.list:
         return {test["name"]: "listed" for test in tests}, []
-    results = run_tests(Path("build", stage.preset), tests) if tests else {}
+    results = run_tests(Path("build", stage.preset), tests, options.stalls) if tests else {}
     if options.integration and not options.patterns:
         results |= {f"no test has the label {label}": "failed" for label in set(stage.labels) - labels_of(tests)}
-    return results, [repeat_command(stage, test) for test in tests if results[test["name"]] == "failed"]
+    return results, [repeat_command(stage, test, options.stalls) for test in tests if results[test["name"]] == "failed"]
 
 
 def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: bool) -> int:
@@ -265,7 +289,7 @@ def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: 
             print(f"{result}: {name}")
         counts["failed" if result == "skipped" and not allow_skips else result] += 1
     if repeat_commands:
-        print("To repeat a failure:", *repeat_commands, sep="\n  ")
+        print("To repeat a failure:", *dict.fromkeys(repeat_commands), sep="\n  ")
     print(describe_counts(counts))
     return 1 if counts["failed"] else 0
 
@@ -282,6 +306,8 @@ def main() -> int:
             seed = seed_of_commit() if options.integration else random.randint(1, MAX_SEED)
             os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed)
             print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
+        if options.stalls:
+            print(f"The pauses use RAGFS_STALL_SEED={options.stalls.seed}", flush=True)
         for number, stage in enumerate(options.stages, start=1):
             later_stages = options.stages[number:]
             with contextlib.ExitStack() as background:

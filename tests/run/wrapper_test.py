@@ -100,6 +100,25 @@ def test_core_runs_first_and_only_failures_are_shown(build, run_wrapper):
     assert lines[-1] == "2 passed, 1 failed"
 
 
+def test_stalls_pause_the_quick_tests_except_those_of_real_time(build, run_wrapper):
+    (build / "CTestTestfile.cmake").write_text("""
+        add_test(a.IsPaused sh -c [[trap 'kill $!; exit 1' CONT; sleep 60 & wait]])
+        add_test(a.IsExempt sh -c [[! grep -q run_with_stalls /proc/$PPID/cmdline]])
+        add_test(a.IsNotQuick false)
+        set_tests_properties(a.IsPaused PROPERTIES LABELS quick)
+        set_tests_properties(a.IsExempt PROPERTIES LABELS "quick;realtime")
+        set_tests_properties(a.IsNotQuick PROPERTIES LABELS integration)
+    """)
+    _, lines = run_wrapper("--stalls", "a.is", RAGFS_STALL_SEED="7", RAGFS_STALL_INTERVAL="0.5")
+    assert lines[0] == "The pauses use RAGFS_STALL_SEED=7"
+    assert lines[-2:] == [
+        "  RAGFS_STALL_SEED=7 RAGFS_STALL_INTERVAL=0.5 ./test --stalls 'a.IsPaused$'",
+        "1 passed, 1 failed",
+    ]
+    with pytest.raises(SystemExit):
+        run_wrapper("--stalls", RAGFS_STALL_INTERVAL="0")
+
+
 def test_dev_selects_its_preset(build, run_wrapper):
     (build / "dev").mkdir()
     (build / "build" / "dev").symlink_to(build / "dev")
