@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from harness import sandbox
-from harness.support import BUILD
+from harness.support import BUILD, SLACK_S
 
 PROGRAM = BUILD / "ragfs"
 USAGE, PERMISSION, CONFLICT = 2, 4, 8  # exit codes
@@ -31,7 +31,7 @@ def ragfs(
 ) -> subprocess.CompletedProcess:
     """Checks that the exit code is `code`, unless that is None. Both outputs are text.
 
-    The standard error omits the warnings of slow backend calls, because a busy machine can cause them in any test.
+    Without slack, the standard error omits the warnings of slow backend calls, which a busy machine can cause.
     `stdin` is a text or a file. `env` changes the environment. `prefix` is a command that runs the program.
     `restrictions` are those of sandbox.py, and `options` those of subprocess.run().
     """
@@ -47,7 +47,8 @@ def ragfs(
         **options,
     )
     assert code in (None, result.returncode), (arguments, result.returncode, result.stdout, result.stderr)
-    result.stderr = re.sub(r".* action=slow_operation .*\n", "", result.stderr)
+    if not SLACK_S:
+        result.stderr = re.sub(r".* action=slow_operation .*\n", "", result.stderr)
     return result
 
 

@@ -10,12 +10,10 @@ from harness.module_process import ModuleProcess
 from harness.openviking_server import s3_storage
 from harness.redis_server import RedisServer
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, reserved_port, wait_until
+from harness.support import BUILD, reserved_port
 
 FILE = "/local/acme/buckets/f"
 CONFIG_ERROR = 3
-# A mutation waits 500 ms for the invalidation of upstream's cache. It then logs this, and leaves the rest to a retry.
-LATE_INVALIDATION = 'action=upstream_invalidation_failed error="operation timed out'
 IN_REDIS = {
     "cachefs": {"backend": "cache", "instance": "files", "shared_redis_ttl_seconds": 0},
     "pathlock": {"provider": "cache", "instance": "state"},
@@ -80,8 +78,7 @@ def test_each_service_uses_its_instance(deployment, redis, capfd, source):
             client("pathlock_acquire_exact", {}, FILE)
 
             assert {"queue", "pathlock"} == {key.split(":")[2] for key in state.cli("KEYS", "*").split()}
-            assert wait_until(lambda: redis.cli("KEYS", "ragfs-cache:*"))  # a call does not wait for a slow put
-            assert not redis.cli("KEYS", "{test}:*")
+            assert redis.cli("KEYS", "ragfs-cache:*") and not redis.cli("KEYS", "{test}:*")
             assert "ignored" not in capfd.readouterr().err
             read = deployment.ragfs("--account", "acme", "cat", "viking://buckets/f")
             assert (read.stdout, read.stderr) == ("text", "")
@@ -168,7 +165,7 @@ def test_inline_root_key(deployment):
 
 
 @pytest.mark.parametrize("provider", ["redis", "dynamic"])
-def test_a_mutation_deletes_the_indexed_entries_of_upstream(deployment, redis, capfd, provider):
+def test_a_mutation_deletes_the_indexed_entries_of_upstream(deployment, redis, provider):
     """The keys are those of OpenViking 0.5.4 to 0.5.8, and of later releases."""
     fill = """for i = 1, 1500 do
                 local key = '{test}:ov:cache:' .. ARGV[1] .. ':/f' .. i .. ':stat'
@@ -179,30 +176,19 @@ def test_a_mutation_deletes_the_indexed_entries_of_upstream(deployment, redis, c
     default = instance(redis.url) if provider == "redis" else library
     deployment.configure({"cachefs": {"backend": "cache"}}, cache={"instances": {"default": default}})
     redis.succeed("SET", "{test}:ov:queue:kept", "job")
-
-    def has_only_the_job() -> bool:
-        return redis.cli("KEYS", "{test}:*").split() == ["{test}:ov:queue:kept"]
-
-    def write() -> None:
-        client("write", FILE, b"new")
-        if LATE_INVALIDATION in capfd.readouterr().err:
-            assert wait_until(has_only_the_job)
-
     with ModuleProcess("localfs", deployment.mount, ov_conf=deployment.conf) as client:
-        for mutate in (write, lambda: deployment.ragfs("rm", FILE)):
+        for mutate in (lambda: client("write", FILE, b"new"), lambda: deployment.ragfs("rm", FILE)):
             for version in ("v1", "v2"):
                 redis.cli("EVAL", fill, "0", version)
             mutate()
-            assert has_only_the_job()
+            assert redis.cli("KEYS", "{test}:*").split() == ["{test}:ov:queue:kept"]
 
 
 def test_an_acl_for_the_old_keys_of_upstream_is_enough(deployment, redis):
     redis.succeed("ACL", "SETUSER", "old", "on", ">secret", "~test:*", "~ragfs-cache:*", "+@all")
     cache = instance(redis.url, username="old", password="secret", command_timeout_ms=5000)
     deployment.configure({"cachefs": {"backend": "cache"}}, cache=cache)
-    log = deployment.ragfs("write", "/local/acme/f", stdin="text").stderr
-    delays = (LATE_INVALIDATION, "action=upstream_invalidation_resumed")  # on a busy machine
-    assert [line for line in log.splitlines() if not any(delay in line for delay in delays)] == []
+    assert deployment.ragfs("write", "/local/acme/f", stdin="text").stderr == ""
     assert redis.cli("KEYS", "test:ov:cache:*")
 
 

@@ -219,9 +219,11 @@ def test_paths_reports_and_metrics(store):
     assert len(scans["bucket_bounds"]) == 33 and scans["bucket_bounds"][-1] == 5 * 10**15
 
 
-def race(peers: list, removes: bool) -> None:
+def race(peers: list, removes: bool, has_real_module: bool = False) -> None:
     """The peers increment a counter under conflicting locks, with random pauses."""
     folder, goal = Path(tempfile.mkdtemp()), 300 if FULL else 24
+    # The real module needs many more requests, and so loses most races in S3. Equal shares would take minutes.
+    least = goal // (8 if has_real_module else len(peers))
     records = [folder / str(number) for number in range(len(peers))]
     peers[0].write(COUNTER, b"0")
     for number, (peer, record) in enumerate(zip(peers, records)):
@@ -229,9 +231,8 @@ def race(peers: list, removes: bool) -> None:
         peer.send("take_turns", record, folder / "stop", number, removes)
 
     def has_ended() -> bool:
-        # The shares are unequal, because the real module needs many more requests, and so loses most races in S3.
         counts = [len(read_turns(record)) for record in records]
-        return any(peer.has_reply() for peer in peers) or (min(counts) >= goal // 8 and sum(counts) >= goal)
+        return any(peer.has_reply() for peer in peers) or (min(counts) >= least and sum(counts) >= goal)
 
     assert wait_until(has_ended, seconds=1200)
     (folder / "stop").touch()
@@ -258,7 +259,7 @@ def start_real_module(store: Store) -> Peer:
 @on_disk_and_s3
 def test_a_race_with_the_real_module(store):
     """Nobody removes the tree, because the real module can overlook a removal (docs/internals/locks.md)."""
-    race([start_real_module(store), store.start(release=RELEASE), store.start()], removes=False)
+    race([start_real_module(store), store.start(release=RELEASE), store.start()], removes=False, has_real_module=True)
 
 
 @pytest.mark.integration
