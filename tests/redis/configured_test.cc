@@ -130,7 +130,7 @@ TEST(RedisConfigured, UnconfirmedPutFailsTheWriteOnlyInStrictMode) {
 }
 
 // Each call waits for a third concurrent one, which must never come. That wait is longer than the default timeout.
-TEST(RedisConfigured, CallsUseTheConcurrencyLimitAndTheTimeout) {
+TEST(RedisConfigured, CallsUseTheConcurrencyLimitAndTheTimeout_NOSLACK) {
   const RedisServer server;
   Config config = configured("endpoints: ['" + server.endpoint() + "']");
   const auto measured = std::make_shared<contract::MeasuringProvider>(open_provider(config.cache).value(),

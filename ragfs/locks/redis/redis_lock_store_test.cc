@@ -112,7 +112,7 @@ TEST_F(RedisLockStoreTest, AnotherProcessAdoptsOnce) {
   EXPECT_TRUE(try_acquire(ours_, "/local/a/d/f", false, "us"));
 }
 
-TEST_F(RedisLockStoreTest, RetriesFailedRelease) {
+TEST_F(RedisLockStoreTest, RetriesFailedRelease_NOSLACK) {
   ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   server_.pause();
   (void)ours_.release({{"/local/a/f", false, {}}}, "us");
@@ -121,7 +121,7 @@ TEST_F(RedisLockStoreTest, RetriesFailedRelease) {
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 
-TEST_F(RedisLockStoreTest, FailedAcquireKeepsATokenThatTheOwnerHolds) {
+TEST_F(RedisLockStoreTest, FailedAcquireKeepsATokenThatTheOwnerHolds_NOSLACK) {
   const std::vector<LockRequest> requests = {{"/local/a/f", false, {}}};
   ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   ASSERT_EQ(ours_.park(requests, "us"), LockStore::Parked::tokens_suffice);
