@@ -148,8 +148,10 @@ Result<void> apply_tree_choice(const TreeChoice& choice, Config& config) {
 }
 
 Result<std::unique_ptr<Instance>> open_tree(const TreeChoice& choice, const Config& config, MirrorStart mirror_start) {
-  if (!choice.cache.directory.empty()) {
-    RAGFS_RETURN_IF_ERROR(create_cache_directory(config.cache.embedded.disk.directories.front()));
+  const std::vector<std::string>& disks = config.cache.embedded.disk.directories;
+  // The list is empty if the caller has left out the disk, as `doctor` does with one that a server uses.
+  if (!choice.cache.directory.empty() && !disks.empty()) {
+    RAGFS_RETURN_IF_ERROR(create_cache_directory(disks.front()));
   }
   return Instance::open(config, mirror_start);
 }
