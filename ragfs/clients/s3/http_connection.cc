@@ -234,9 +234,9 @@ std::optional<int> HttpConnection::run(std::span<const pollfd> polled) {
   }
   if (timeout_ms() == 0) curl_multi_socket_action(multi_, CURL_SOCKET_TIMEOUT, 0, &running);
   int left = 0;
-  const CURLMsg* const message = curl_multi_info_read(multi_, &left);
-  if (message == nullptr) return std::nullopt;
-  return message->data.result;
+  const CURLMsg* const ended = curl_multi_info_read(multi_, &left);
+  if (ended == nullptr) return std::nullopt;
+  return ended->data.result;
 }
 
 bool HttpConnection::has_stalled() {
