@@ -30,6 +30,7 @@ FEATURES = {
     "OpenViking on a local disk": r"upstream\.real_server\..*localfs.* wheel",
     "several OpenViking servers": r"upstream\.several_servers\.",
     "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
+    "S3 over TLS": r"deployment\.s3_tls\.backend_contract",
     "borrowing from OpenViking's module": r"python\.borrowing\.",
     "inline hits": r"upstream\.inline_hits\..* wheel",
     "a mount of S3, in the release build": r"fuse\.semantics\..*\.s3\.release ",

@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import json
 import os
 import re
 import shutil
@@ -18,7 +19,7 @@ import pytest
 from harness.command import ragfs
 from harness.module_process import ModuleProcess
 from harness.s3_deployed import cli, objects_below, put_objects, use_keys
-from harness.s3_proxy import S3Proxy
+from harness.s3_proxy import S3Proxy, endpoint
 from harness.s3_servers import KEY, SECRET
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import BUILD, run, stress_seed, wait_until
@@ -86,6 +87,21 @@ def test_new_connections_load_the_certificates_once_and_resume_sessions(version,
         assert client(read_in_child, "/local/f") == 0
         assert len(front.resumed) > known + 50
         assert front.resumed[known:].count(True) >= 50
+        assert loads() == 1
+
+
+def test_the_fetch_of_credentials_shares_the_certificates(minio, certificates, tmp_path, monkeypatch):
+    put_objects(minio, {"p/f": "text"})
+    keys = json.dumps({"AccessKeyId": KEY, "SecretAccessKey": SECRET}).encode()
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
+        monkeypatch.delenv(name)
+    with (
+        counting_opens(tmp_path / "bundle.pem") as loads,
+        endpoint(lambda request: (200, {}, keys), certificates.server) as issuer,
+        TlsFront(minio, certificates.server) as front,
+    ):
+        variables = {"AWS_CONTAINER_CREDENTIALS_FULL_URI": issuer}
+        assert ragfs(*cli(tmp_path, front.url, "p"), "cat", "/local/f", env=variables).stdout == "text"
         assert loads() == 1
 
 
