@@ -121,6 +121,20 @@ def test_a_changed_file_applies_to_the_next_connection(minio, certificates, tmp_
                 assert client("read", "/local/f") == b"text"
 
 
+def change_directory(_client, directory: str) -> None:
+    os.chdir(directory)
+
+
+def test_a_relative_file_is_found_after_a_change_of_directory(minio, certificates, tmp_path, monkeypatch):
+    put_objects(minio, {"p/f": "text"})
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("AWS_CA_BUNDLE", "bundle.pem")
+    with TlsFront(minio, certificates.server) as front, module(front) as client:
+        client(change_directory, "/")
+        front.close_connections()
+        assert client("read", "/local/f") == b"text"
+
+
 def test_a_ca_in_the_directory_needs_no_file_and_can_be_removed(minio, certificates, tmp_path, monkeypatch):
     put_objects(minio, {"p/f": "text"})
     (directory := tmp_path / "hashed").mkdir()

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/key_probe.h"
@@ -52,6 +53,11 @@ Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
   }
   if (config.ca_file.empty()) config.ca_file = profile->ca_file;
   if (config.ca_file.empty()) config.ca_file = fallback_ca_bundle();
+  if (!config.ca_file.empty()) {  // new connections look for the file again, perhaps after a chdir()
+    std::error_code error;
+    config.ca_file = std::filesystem::absolute(config.ca_file, error);
+    if (error) return fail(ErrorCode::config, fmt::format("s3fs: cannot resolve ca_file: {}", error.message()));
+  }
   const HttpLimits limits{config.connect_timeout_ms, config.ca_file, profile->ca_dir, profile->http_proxy};
   Result<std::unique_ptr<CredentialSource>> credentials =
       keys_given
