@@ -1,7 +1,8 @@
 """The copies and moves within the tree of a RagfsFileSystem. A move is a rename, except between two mounts.
 
 They take effect at once, also in a transaction, as on a local disk. But a transaction that fails must keep the old
-content of each file, so it defers a copy onto a file, and refuses a move onto one.
+content of each file, so it refuses a copy or a move onto a file. Deferring such a copy would let a later removal of
+its source lose the data.
 Thread safety: no shared state.
 """
 
@@ -25,17 +26,15 @@ if TYPE_CHECKING:
 def copy_one(fs: "RagfsFileSystem", source: str, target: str, ignored: Set[str] | None = None) -> None:
     """Copies a file, or a directory without its entries. `ignored` is that of _privacy.mask_for_copy()."""
     mask = _privacy.mask_for_copy(fs._tree, source, target, ignored)
-    is_deferred = _replaces_in_transaction(fs, target)
+    _refuse_replacement_in_transaction(fs, source, target)
     try:
-        if is_deferred or (mask and mask != _privacy.mask_of_native_copy(fs._tree, source, target)):
+        if mask and mask != _privacy.mask_of_native_copy(fs._tree, source, target):
             with (
                 Reader(fs, fs._tree, source, BLOCK_BYTES) as old,
-                Writer(fs, fs._tree, target, "wb", autocommit=not is_deferred) as new,
+                Writer(fs, fs._tree, target, "wb", autocommit=True) as new,
             ):
                 new.mode_mask = mask
                 shutil.copyfileobj(old, new, MAX_READ_BYTES)
-            if is_deferred:
-                fs.transaction.defer(new)
         else:
             fs._tree.copy(source, target)
     except IsADirectoryError:
@@ -44,8 +43,10 @@ def copy_one(fs: "RagfsFileSystem", source: str, target: str, ignored: Set[str] 
         make_directory(fs, target, mask)
 
 
-def _replaces_in_transaction(fs: "RagfsFileSystem", target: str) -> bool:
-    return bool(fs._intrans) and (target in fs.transaction.paths or fs.isfile(target))
+def _refuse_replacement_in_transaction(fs: "RagfsFileSystem", source: str, target: str) -> None:
+    if fs._intrans and source != target and (target in fs.transaction.paths or fs.isfile(target)):
+        message = "a transaction cannot undo a copy or move onto a file; write the file, or do it after the transaction"
+        raise OSError(errno.ENOTSUP, message, source, None, target)
 
 
 def check_put(fs: "RagfsFileSystem", lpath: Name, rpath: Name) -> None:
@@ -83,9 +84,7 @@ def move(fs: "RagfsFileSystem", path1: Names, path2: Names, recursive: bool, max
 def _check(fs: "RagfsFileSystem", source: str, target: str) -> None:
     if source in _names.ancestors(target):
         raise OSError(errno.EINVAL, "cannot move a path into itself", source, None, target)
-    if source != target and _replaces_in_transaction(fs, target):
-        message = "a transaction cannot undo a move onto a file; copy the file, or move it after the transaction"
-        raise OSError(errno.ENOTSUP, message, source, None, target)
+    _refuse_replacement_in_transaction(fs, source, target)
     fs._tree.check_index(source, target, True, fs._accepted_risk)
 
 

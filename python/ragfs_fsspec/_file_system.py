@@ -399,17 +399,19 @@ class RagfsFileSystem(AbstractFileSystem, metaclass=_trees.ByAbsolutePaths):  # 
         name = self._strip_protocol(path)
         if not create_parents and not self.exists(posixpath.dirname(name)):  # S3 itself needs no parent
             raise os_error(errno.ENOENT, name)
+        if self.exists(name):  # the mkdir itself may trust a cached listing
+            raise os_error(errno.EEXIST, name)
         self._tree.mkdir(name, create_parents)
 
     def makedirs(self, path: Name, exist_ok: bool = False) -> None:
-        # The lookup comes first because it takes no lock.
-        if exist_ok and self.isdir(path):
-            return
-        try:
+        if not exist_ok:
             self.mkdir(path)
-        except FileExistsError:
-            if not exist_ok or not self.isdir(path):
-                raise
+        elif not self.isdir(path):  # the lookup comes first because it takes no lock
+            try:
+                self._tree.mkdir(self._strip_protocol(path), True)
+            except FileExistsError:
+                if not self.isdir(path):
+                    raise
 
     def rmdir(self, path: Name) -> None:
         info = self.info(path)

@@ -30,7 +30,10 @@ class Listings:
     def entries(self, tree: _Tree, path: str) -> list[dict[str, Any]]:
         now_s = time.monotonic()
         if not self.has_limit or now_s - self._listed_at_s.get(path, -math.inf) < self._expiry_s:
-            return tree.entries(path, is_uncached=False)
+            try:
+                return tree.entries(path, is_uncached=False)
+            except FileNotFoundError:  # perhaps only according to the cached listing of a parent
+                tree.info(path, is_checked=True)
         entries = tree.entries(path, is_uncached=True)
         if len(self._listed_at_s) >= MAX_DIRECTORIES:
             self._listed_at_s.clear()

@@ -146,7 +146,7 @@ def _report_revalidation(tree: _Tree) -> None:
                 'Settings need the option config. With root, give all programs the same cache="redis://HOST", and '
                 "start one that may write. To accept the cost without this message, pass shared=True.",
                 mount,
-                status["reason"],
+                status["reason"].removesuffix("."),
             )
 
 

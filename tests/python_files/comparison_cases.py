@@ -126,13 +126,10 @@ def test_a_zip_file_system_creates_and_extends_an_archive(fs, root, name):
 
 @pytest.mark.parametrize("fails", [True, False])
 def test_a_transaction_replaces_files_only_if_it_succeeds(fs, tmp_path, fails):
-    names = ["/copy", "/cp_file", "/tree/a", "/put", "/put_file", "/pipe", "/edit", "/touch"]
+    names = ["/put", "/put_file", "/pipe", "/edit", "/touch"]
     fs.pipe(dict.fromkeys(names, b"old") | {"/d/a": b"new"})
     (tmp_path / "a").write_bytes(b"new")
     with contextlib.suppress(RuntimeError), fs.transaction:
-        fs.copy("/d/a", "/copy")
-        fs.cp_file("/d/a", "/cp_file")
-        fs.copy("/d/", "/tree", recursive=True)
         fs.put(str(tmp_path / "a"), "/put")
         fs.put_file(tmp_path / "a", "/put_file")
         fs.pipe("/pipe", b"new")
@@ -156,14 +153,14 @@ def test_copies_and_moves_to_new_names_do_not_wait_for_the_transaction(compare):
     compare(change)
 
 
-def test_a_transaction_keeps_the_order_of_its_writes_and_refuses_a_move_onto_a_file(fs):
-    files = {"/d/a": b"a", "/d/b": b"b", "/e/b": b"old"}
+@pytest.mark.parametrize("method", ["copy", "mv"])
+def test_a_transaction_refuses_a_copy_or_move_onto_a_file(fs, method):
+    files = {"/d/a": b"a", "/d/b": b"b", "/e/a": b"old", "/e/b": b"old"}
     fs.pipe(files)
     with fs.transaction:
         fs.pipe("/new", b"first")
-        fs.copy("/d/a", "/new")
         for source, target in (("/d/a", "/e/b"), ("/d/b", "/e"), ("/d/", "/e"), ("/d/*", "/e/"), ("/d/a", "/new")):
             with pytest.raises(OSError, match="after the transaction") as raised:
-                fs.mv(source, target)
+                getattr(fs, method)(source, target, recursive=True)
             assert raised.value.errno == errno.ENOTSUP
-    assert fs.cat("/", recursive=True) == files | {"/new": b"a"}
+    assert fs.cat("/", recursive=True) == files | {"/new": b"first"}

@@ -151,6 +151,17 @@ def test_metadata_is_as_current_as_a_read(fs, other):
             assert bool(shows("/e/b")) == (method == "PUT")
 
 
+def test_an_uploaded_directory_is_not_missing(fs, other):
+    fs.pipe("/d/a", b"")
+    assert fs.ls("/d", detail=False) == ["/d/a"]
+    other("PUT", "/d/listed/b")
+    assert fs.ls("/d/listed", detail=False) == ["/d/listed/b"]
+    fs.ls("/d")
+    other("PUT", "/d/made/b")
+    with pytest.raises(FileExistsError):
+        fs.makedirs("/d/made")
+
+
 def test_the_sizes_of_a_tree_need_no_request_for_each_file(behind):
     with S3Proxy(os.environ["AWS_ENDPOINT_URL"]) as proxy:
         tree = behind(proxy)
