@@ -22,8 +22,10 @@ namespace {
 Result<s3::S3Response> send_requests(s3::S3Config config, const std::vector<s3::S3Request>& requests) {
   config.region = "us-east-1";
   config.attempts = 1;
-  s3::Endpoint endpoint(config, std::make_unique<s3::CredentialSource>(
-                                    s3::Credentials{config.access_key_id, config.secret_access_key.value(), ""}));
+  const char* const ca_file = std::getenv("AWS_CA_BUNDLE");  // for an external store with TLS
+  const s3::Credentials keys{config.access_key_id, config.secret_access_key.value(), ""};
+  s3::Endpoint endpoint(config, std::make_unique<s3::CredentialSource>(keys),
+                        {.ca_file = ca_file == nullptr ? "" : ca_file});
   const Context context;
   s3::RequestGroup group = s3::RequestGroup::begin(endpoint, context).value();
   s3::S3Response last;
