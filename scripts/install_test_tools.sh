@@ -243,6 +243,6 @@ for part in "$@"; do
   (trap - INT && install_part "$part") & # a background job would ignore Ctrl-C
   installers+=($!)
 done
-status=0
-for installer in "${installers[@]}"; do wait "$installer" || status=$?; done
-exit "$status"
+failures=0
+for installer in "${installers[@]}"; do wait "$installer" || failures=$((failures + 1)); done
+((failures == 0))
