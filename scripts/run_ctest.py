@@ -1,13 +1,11 @@
 """Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
-import contextlib
 import json
 import os
 import random
 import re
 import shlex
-import signal
 import subprocess
 import sys
 import time
@@ -22,7 +20,7 @@ HELP = """\
 levels:
   ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
   ./test --integration   other servers and engines, mounts, backups, failing disks, the wheel under OpenViking;
-                         linters and ThreadSanitizer; randomized tests with a seed derived from the commit
+                         linters; randomized tests with a seed derived from the commit
   ./test --full          everything, at full length
   ./test --stalls        the first level; pauses the processes of each test for 2.5 s, about every ten seconds
 
@@ -72,10 +70,7 @@ QUICK = [
     Stage("debug", ("quick",), ("core_tests",), required=frozenset({"core"})),  # first, because it compiles sooner
     Stage("debug", ("quick",), ("quick_tests",)),
 ]
-INTEGRATION = [
-    Stage("debug", ("integration", "release", "seeded")),
-    Stage("tsan", ("core",), ("core_tests",)),
-]
+INTEGRATION = [Stage("debug", ("integration", "release", "seeded"))]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
 PARTS = {
     "long": Stage("debug", ("quick", "integration")),
@@ -230,24 +225,6 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     return tests
 
 
-@contextlib.contextmanager
-def building_in_background(stages: list[Stage]):
-    """Builds the stages with the CPU time that the block leaves unused. prepare() finishes each, and reports errors."""
-    builds = [shlex.join(["scripts/build.sh", stage.preset, *stage.targets]) for stage in stages]
-    # With the trap, the shell exits only after Ninja, so that the next build has the directory to itself.
-    command = ["chrt", "--idle", "0", "sh", "-c", "trap exit TERM; " + " && ".join(builds)]
-    with subprocess.Popen(
-        command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True
-    ) as build:
-        # With autogroups, the priority of a process counts only within its session; see sched(7).
-        with contextlib.suppress(OSError):
-            Path(f"/proc/{build.pid}/autogroup").write_text("19")
-        try:
-            yield
-        finally:
-            os.killpg(build.pid, signal.SIGTERM)
-
-
 def seed_of_commit() -> int:
     """Returns a seed from 1 to MAX_SEED, which is random outside a Git repository."""
     commit = subprocess.run(["git", "rev-parse", "HEAD"], capture_output=True, text=True, check=False)
@@ -308,13 +285,8 @@ def main() -> int:
             print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
         if options.stalls:
             print(f"The pauses use RAGFS_STALL_SEED={options.stalls.seed}", flush=True)
-        for number, stage in enumerate(options.stages, start=1):
-            later_stages = options.stages[number:]
-            with contextlib.ExitStack() as background:
-                # Installations and servers leave a core idle for much of the time.
-                if later_stages and options.integration and not options.patterns:
-                    background.enter_context(building_in_background(later_stages))
-                stage_results, commands = run_stage(stage, options, done_by_preset[stage.preset])
+        for stage in options.stages:
+            stage_results, commands = run_stage(stage, options, done_by_preset[stage.preset])
             done_by_preset[stage.preset].update(stage_results)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             results |= {prefix + name: result for name, result in stage_results.items()}

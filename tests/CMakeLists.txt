@@ -34,7 +34,7 @@ add_custom_target(core_tests)
 # Builds the program NAME_test from SOURCES and each *_test.cc in or below FOLDERS. RUNS names the programs that
 # the tests start. NAME and LABELS are CTest labels of all cases:
 #   integration  No case is quick, so a plain ./test need not build the program.
-#   core         ./test --integration also runs the cases under ASan and TSan.
+#   core         ./test runs the cases first, and ./test asan tsan '^core$' runs them under the sanitizers.
 #   batched      The cases leave the process as they found it, so ./test runs those of one suite together.
 #   slow         The cases start first, each in its own process.
 function(ragfs_test name)
