@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.levels import full
 from harness.command import ragfs, ragfs_json, succeeds, try_ragfs
 from harness.config import HITS, HITS_OPTION, agfs_config, local_mount, write_config
 from harness.file_changes import s3_mount
@@ -76,7 +77,7 @@ def process_on_s3(program: str, proxy: S3Proxy, capfd):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("program", ["serve", "module"])
+@pytest.mark.parametrize("program", [full("serve"), "module"])
 def test_a_slow_store_shows_in_stats_doctor_and_the_log(program, proxy, store, capfd):
     with process_on_s3(program, proxy, capfd) as process:
         store.delay_s = 0.4

@@ -33,6 +33,7 @@ def test_missing_client_library_fails_configuration(tmp_path):
     assert "mooncake" in result.stderr, f"the error does not name the cause: {result.stderr[-400:]}"
 
 
+@pytest.mark.full
 def test_incompatible_client_library_fails_linking(tmp_path):
     library = tmp_path / "libmooncake_store.so"
     subprocess.run(["gcc", "-shared", "-x", "c", "-", "-o", library], input=b"int of_another_version;", check=True)

@@ -235,7 +235,7 @@ def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):
     ("options", "too_small", "reason"),
     [
         ("size=268m", "size=200m", "less than 260 MiB free"),
-        ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
+        full("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
     ],
     ids=["bytes", "inodes"],
 )

@@ -63,7 +63,12 @@ def wait_until_shared(writer: Node, reader: Node, files: Files) -> None:
 
 @pytest.mark.parametrize(
     ("provider", "fault"),
-    [*((provider, "stopped") for provider in CLUSTERS), *(full(provider, "killed") for provider in CLUSTERS)],
+    [
+        ("redis", "stopped"),
+        ("mooncake", "stopped"),
+        full("yuanrong", "stopped"),
+        *(full(provider, "killed") for provider in CLUSTERS),
+    ],
 )
 def test_lost_node_costs_only_its_share(site: Site, provider, fault):
     files, cluster = site.add_files(90), CLUSTERS[provider](site)

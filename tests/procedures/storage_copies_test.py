@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from harness.levels import full
 from harness.command import succeeds, try_ragfs
 from harness.config import HITS
 from harness.database_copies import Mariadb, Postgresql, running_copy
@@ -30,6 +31,7 @@ COMMON = [f"f{number}" for number in range(20)]
 OLD = dict.fromkeys([*COMMON, "removed"], b"old") | {"large": b"old" * 500_000}
 NEW = dict.fromkeys([*COMMON, "added"], b"new") | {"large": b"new" * 500_000}
 only_postgresql = pytest.mark.parametrize("production", ["postgresql"], indirect=True)
+postgresql_in_ci = pytest.mark.parametrize("production", ["postgresql", full("mariadb")], indirect=True)
 
 
 class Node(Server):
@@ -222,6 +224,7 @@ def test_lost_writes_are_not_served(production, in_redis, tmp_path, event, log):
             check_one_log(running, restarted, OLD)
 
 
+@postgresql_in_ci
 def test_processes_from_before_and_after_a_restart_share_their_log_and_entries(production, in_redis):
     with Node(sqlfs(production.database), in_redis) as before:
         before.store(OLD)
@@ -239,6 +242,7 @@ def test_processes_from_before_and_after_a_restart_share_their_log_and_entries(p
             assert wait_until(write_is_a_hit_for_the_other)
 
 
+@postgresql_in_ci
 def test_dump_is_loaded_on_the_same_server(production, in_redis):
     with Node(sqlfs(production.database), in_redis) as node:
         node.store(OLD)

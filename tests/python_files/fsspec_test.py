@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.levels import full
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import ROOT, build_package, installed_tool, run
 from harness.workers import worker_env
@@ -40,7 +41,7 @@ def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False, pa
     assert re.search(r"^\d+ passed(, \d+ deselected)? in ", output, re.MULTILINE), output  # none was skipped
 
 
-@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", "comparison_cases.py"])
+@pytest.mark.parametrize("file", [full("abstract_cases.py"), "file_cases.py", "comparison_cases.py"])
 def test_on_a_disk(tmp_path, file):
     run_cases(file, tmp_path)
 

@@ -85,7 +85,7 @@ def test_parent_and_child_of_a_fork_exit_separately(store):
     os.kill(second, signal.SIGKILL)
 
 
-@pytest.mark.parametrize("store", ["s3", "redis", full("sqlite")], indirect=True)
+@pytest.mark.parametrize("store", [full("s3"), "redis", full("sqlite")], indirect=True)
 def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     old = container(store, LONG_EXPIRE_S)
     handoff = hand_off(old, old.acquire(D, "tree"))
@@ -99,7 +99,7 @@ def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     new.write(F, b"new", ctx=lease_ctx(lease))
 
 
-@pytest.mark.parametrize("store", ["s3", "redis", full("sqlite")], indirect=True)
+@pytest.mark.parametrize("store", ["s3", full("redis"), full("sqlite")], indirect=True)
 def test_a_restarted_process_waits_for_the_locks_of_the_killed_one(store):
     old, running = container(store, LONG_EXPIRE_S), container(store, LONG_EXPIRE_S)
     running.acquire("/local/in_use", "exact")

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.levels import full
 from harness.command import ragfs, ragfs_json, try_ragfs
 from harness.config import agfs_config, local_mount, s3_mount, write_config
 from harness.fuse_mount import Mount
@@ -15,7 +16,10 @@ from harness.server import Server
 from harness.support import wait_until
 from lock_stores import store as store
 
-pytestmark = [pytest.mark.integration, pytest.mark.parametrize("store", ["localfs", "s3"], indirect=True)]
+pytestmark = pytest.mark.integration
+on_both = pytest.mark.parametrize("store", ["localfs", "s3"], indirect=True)
+on_disk_in_ci = pytest.mark.parametrize("store", ["localfs", full("s3")], indirect=True)
+on_s3_in_ci = pytest.mark.parametrize("store", [full("localfs"), "s3"], indirect=True)
 
 LOCK_CONFLICT = 7
 
@@ -46,6 +50,7 @@ def deep_peer(store, outer):
     return peer
 
 
+@on_s3_in_ci
 def test_a_deep_storage_is_locked(deep_peer, store, outer, tmp_path):
     ragfs("--root", outer, "write", "-p", "/srv/other/f", "text")
     lease = deep_peer.acquire("/local/a/d/f", "exact")
@@ -75,6 +80,7 @@ def test_a_deep_storage_is_locked(deep_peer, store, outer, tmp_path):
     assert ragfs("--root", outer, "ls").stdout.split() in ([], ["viking/"])  # the latter is from the fixture
 
 
+@on_disk_in_ci
 def test_nested_storages_and_links_do_not_hide_a_lock(deep_peer, store, outer, tmp_path):
     """Each storage has its own name for the lock file of a path, and any of them may be OpenViking's."""
     plugin, parameters = store.mount
@@ -110,6 +116,7 @@ def test_nested_storages_and_links_do_not_hide_a_lock(deep_peer, store, outer, t
     assert not store.lock_files()
 
 
+@on_disk_in_ci
 def test_an_encrypted_storage_is_not_written_from_above_or_below(store, outer, tmp_path):
     store.sections["encryption"] = {"root_key": bytes(range(32)), "provider_type": 1}
     peer, file = store.start(), "a/resources/f"
@@ -131,6 +138,7 @@ def test_an_encrypted_storage_is_not_written_from_above_or_below(store, outer, t
     ragfs("--root", outer, "mv", "/viking", "/moved")
 
 
+@on_s3_in_ci
 def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     peer, root = store.start(), f"{outer}/viking"
     for path in ("d/sub/f", "file", "free"):
@@ -178,6 +186,7 @@ def test_every_interface_waits_for_a_lock(store, outer, tmp_path):
     )
 
 
+@on_disk_in_ci
 def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
     peer = store.start()
     for path in ("d/f", "d/sub/f", "file"):
@@ -211,6 +220,7 @@ def test_a_yaml_mount_waits_for_a_lock(store, outer, tmp_path):
     assert [entry["name"] for entry in peer.ls("/local/a")] == ["file"]
 
 
+@on_both
 def test_an_encrypted_mount_is_openvikings_only_with_an_account(store, outer, tmp_path, monkeypatch):
     plugin, parameters = store.mount
     if plugin == "localfs":
@@ -231,6 +241,7 @@ def test_an_encrypted_mount_is_openvikings_only_with_an_account(store, outer, tm
         assert ragfs_json("-c", config, "locks")["provider"] == "memory"
 
 
+@on_disk_in_ci
 def test_an_import_inside_resources_with_access_rules_needs_the_confirmation(store, outer, tmp_path):
     peer, source = store.start(), make_tree(tmp_path / "source", {"new.md": b"restricted"})
     for account, enabled in (("open", "false"), ("guarded", "true")):
@@ -244,6 +255,7 @@ def test_an_import_inside_resources_with_access_rules_needs_the_confirmation(sto
     assert wait_until(lambda: len(peer.ls("/local/guarded/resources/r")) == 2)
 
 
+@on_both
 def test_moves_and_removals_leave_no_lock_file(store, outer, tmp_path):
     peer, root = store.start(), f"{outer}/viking"
     for name in "defg":

@@ -59,6 +59,7 @@ def test_seaweedfs_has_directories_although_heads_become_gets(seaweedfs):
         check_random_operations(proxy, stress_seed(1), rounds=1, with_large_file=False)
 
 
+@pytest.mark.full
 def test_the_storage_trials_pass(store):
     with behind_nginx(store, CACHE) as proxy:
         command(proxy, new_prefix(), "doctor", "--test-storage")
