@@ -233,7 +233,9 @@ def test_no_mutation_meets_the_idle_timeout(minio, certificates):
         assert objects_below(minio, "p/")["f"] == "new"
 
 
-def test_a_mutation_whose_reply_is_lost_is_applied_once(minio, certificates):
+@pytest.mark.parametrize("reconnect_fails", [False, True])
+def test_a_mutation_whose_reply_is_lost_is_applied_once(minio, certificates, reconnect_fails):
+    """libcurl connects again to resend the request. If that fails, its error is that of a request that was not sent."""
     applied = Counter()
 
     def lose_first_reply(request, forward):
@@ -241,6 +243,7 @@ def test_a_mutation_whose_reply_is_lost_is_applied_once(minio, certificates):
         if request.method in ("GET", "HEAD") or not request.path.endswith(".md"):
             return reply
         applied[request.method, request.path, request.body] += 1
+        front.refuses_next = reconnect_fails
         return None
 
     with (
@@ -256,6 +259,7 @@ def test_a_mutation_whose_reply_is_lost_is_applied_once(minio, certificates):
     stored = {key: text for key, text in objects_below(minio, "p/").items() if key.endswith(".md")}
     assert stored == {"new.md": "new", "replaced.md": "new", "target.md": "old"}
     assert len(applied) >= 4 and set(applied.values()) == {1}, applied
+    assert bool(front.refused) == reconnect_fails
 
 
 @pytest.mark.slow

@@ -40,12 +40,14 @@ class TlsFront(contextlib.AbstractContextManager):
     `dropped` has the first line of each request that met a closing connection, and never reached the store.
     With `idle_timeout_s`, a request that follows so long a pause is dropped, as if it had raced with that timeout.
     With `seed`, some reads on a used connection are dropped, and some replies are followed by an unannounced close.
+    If `refuses_next` is set, the next connection is closed before its handshake, and counted in `refused`.
     """
 
     def __init__(self, store: str, pem: Path, *, idle_timeout_s=float("inf"), seed=None, max_version=None):
         self.resumed: list[bool] = []
         self.dropped: list[bytes] = []
-        self.unannounced_closes = 0
+        self.unannounced_closes = self.refused = 0
+        self.refuses_next = False
         self._store, self._idle_timeout_s = urllib.parse.urlsplit(store), idle_timeout_s
         self._random = None if seed is None else random.Random(seed)
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -75,6 +77,10 @@ class TlsFront(contextlib.AbstractContextManager):
             assert ended.wait(60)
 
     def _serve(self, plain: socket.socket) -> None:
+        if self.refuses_next:
+            self.refuses_next = False
+            self.refused += 1
+            return
         with socket.create_connection((self._store.hostname, self._store.port)) as upstream:
             self._upstreams[upstream] = threading.Event()
             for side in (plain, upstream):
