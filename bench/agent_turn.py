@@ -4,11 +4,13 @@ A turn is a recall, for which the user waits, and then a batch with the user's m
 request checks its result, because OpenViking answers a recall with status 200 even if it could not read the session.
 """
 
+import contextlib
 import itertools
+from collections.abc import Iterator
 from typing import Any
 
-from harness.openviking_environment import RELEASE
-from harness.openviking_server import Api
+from harness.openviking_environment import EXTENSION, RELEASE
+from harness.openviking_server import Api, Server
 
 ROOT_KEY = "root-key"
 API_KEYS = {"root_api_key": ROOT_KEY}  # in the section `server` of ov.conf
@@ -120,10 +122,35 @@ class Conversation:
         self.batch()
 
 
-def prepare_user(api: Api) -> Conversation:
-    """Gives a new user the memories, the skills and a session, which then takes one turn."""
-    add_memories_and_skills(api)
+@contextlib.contextmanager
+def without_upstreams_lock_files(server: Server) -> Iterator[None]:
+    """Runs the block with locks in memory if the server has upstream's module and its lock files on S3.
+
+    With those lock files, 0.6.0 can cache the absence of an archive's directory although it exists. It then fails each
+    commit of that session with "failed to create lock dir".
+    """
+    settings = server.settings
+    agfs = settings["storage"].get("agfs", {})
+    has_lock_files = agfs.get("pathlock", {}).get("provider", "filesystem") == "filesystem"
+    if server.environment.module.match(EXTENSION) or agfs.get("backend") != "s3" or not has_lock_files:
+        yield
+        return
+
+    def restart(storage: dict[str, Any]) -> None:
+        server.stop()
+        server.settings = settings | {"storage": storage}
+        server.start()
+
+    restart(settings["storage"] | {"agfs": agfs | {"pathlock": {"provider": "memory"}}})
+    yield
+    restart(settings["storage"])
+
+
+def prepare_user(server: Server, api: Api) -> Conversation:
+    """Gives the new user of `api` the memories, the skills and a session, which then takes one turn."""
     conversation = Conversation(api, FIRST_SESSION)
-    conversation.prepare()
+    with without_upstreams_lock_files(server):
+        add_memories_and_skills(api)
+        conversation.prepare()
     conversation.turn()
     return conversation

@@ -112,7 +112,7 @@ class Deployment(contextlib.ExitStack):
 
     def prepare_sessions(self, count: int) -> list[str]:
         """Returns the sessions' names. They are copies, because their commits would take minutes."""
-        prepare_user(self.api)
+        prepare_user(self.server, self.api)
         names = [f"agent{number}" for number in range(count)]
         self.server.command("copy_session", f"/local/{self._account}/user/{self._user}/sessions", FIRST_SESSION, *names)
         return names

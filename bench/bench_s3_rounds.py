@@ -182,7 +182,7 @@ class Subject:
     def start(self) -> None:
         self.server.start()
         if self._set_up in (AGENT, SQLITE_AGENT):
-            self._conversation = prepare_user(create_account(self.server))
+            self._conversation = prepare_user(self.server, create_account(self.server))
         elif self._set_up == ACCOUNTS:
             self._user = create_account(self.server, "first")
             self._user.wait_for_queues()

@@ -61,7 +61,7 @@ class Measurement:
 
 def prepare(server: BenchServer) -> Conversation:
     with server.without_delay():
-        return prepare_user(create_account(server))
+        return prepare_user(server, create_account(server))
 
 
 def measure_warm(servers: dict[str, BenchServer], users: dict[str, Conversation], rounds: int) -> dict[str, Any]:
