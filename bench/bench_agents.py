@@ -95,10 +95,12 @@ class Passes:
     costs: Counter = field(default_factory=Counter)
 
     def add(self, site: Deployment, agents: Agents, count: int, seconds: float) -> None:
-        agents.tally.times_ms.clear()
-        self.costs.subtract(site.s3_counts(), cpu_s=site.cpu_s())
-        end_s = time.monotonic() + seconds
         with site.delayed():
+            # Each agent first takes an untimed turn, because the store has closed the connections since the last pass.
+            agents.run(count, lambda: True)
+            agents.tally.times_ms.clear()
+            self.costs.subtract(site.s3_counts(), cpu_s=site.cpu_s())
+            end_s = time.monotonic() + seconds
             self.rates.append(round(agents.run(count, lambda: time.monotonic() > end_s), 3))
         self.costs.update(site.s3_counts(), cpu_s=site.cpu_s())
         self.costs["rss_mib"] = site.resident_mib()
