@@ -15,6 +15,8 @@ FROM ${OPENVIKING_IMAGE}
 # uv has created /app/.venv without pip, so this is the system's pip.
 RUN --mount=from=build,source=/source/build/packages,target=/packages \
     pip --python /app/.venv/bin/python install --no-cache-dir --no-index --find-links /packages ragfs-python
+# The official image has no driver for `meta_store` in PostgreSQL, which replicas need.
+RUN pip --python /app/.venv/bin/python install --no-cache-dir 'psycopg[binary]>=3.2,<4'
 # Each further arena of glibc keeps freed memory, and makes this server no faster.
 ENV MALLOC_ARENA_MAX=2
 # Otherwise the server would fall back to OpenViking's own module, or stop.

@@ -11,7 +11,10 @@ x-replica: &replica
   command: [openviking-server, --host, 0.0.0.0, --port, "1933"]
   stop_grace_period: 90s  # a stop during an outage of the store takes over a minute
   env_file: .env
-  environment: {OPENVIKING_CONFIG_FILE: /etc/ov.conf, RAGFS_CONFIG: /etc/ragfs.yaml}
+  environment:
+    OPENVIKING_CONFIG_FILE: /etc/ov.conf
+    RAGFS_CONFIG: /etc/ragfs.yaml
+    QUEUE_DSN: host=database user=openviking password=${DATABASE_PASSWORD:?}
   configs: [{source: openviking, target: /etc/ov.conf}, {source: ragfs, target: /etc/ragfs.yaml}]
   networks: [clients, storage]
 
@@ -21,6 +24,7 @@ services:
     ports: ["127.0.0.1:1933:1933"]
     volumes: ["replica-1:/app/.openviking"]
     depends_on:
+      database: {condition: service_healthy}
       redis: {condition: service_started}
       vectors: {condition: service_healthy}
 
@@ -40,7 +44,21 @@ services:
     volumes: ["vectors:/app/.openviking"]
     networks: [storage]
 
-  # Holds only the invalidation log, which needs no persistence.
+  # Holds the accounts, tasks, watches and queues. At its first start, it creates their tables from OpenViking's sources.
+  database:
+    image: postgres:17
+    restart: unless-stopped
+    environment: {POSTGRES_USER: openviking, POSTGRES_PASSWORD: "${DATABASE_PASSWORD:?}"}
+    working_dir: /sources
+    configs: [{source: tables, target: /docker-entrypoint-initdb.d/tables.sql}]
+    volumes:
+      - database:/var/lib/postgresql/data
+      - {type: bind, source: "${OPENVIKING_SOURCES:?}", target: /sources, read_only: true}
+    # The check uses TCP, because the server already answers on its Unix socket while it creates the tables.
+    healthcheck: {test: [CMD, pg_isready, --host, 127.0.0.1, --username, openviking], interval: 5s, retries: 24}
+    networks: [storage]
+
+  # Holds the invalidation log and OpenViking's coordination, which need no persistence.
   redis:
     image: redis:7
     restart: unless-stopped
@@ -52,6 +70,7 @@ networks:
   storage: {internal: true}
 
 volumes:
+  database:
   replica-1:
   replica-2:
   vectors:
@@ -59,4 +78,5 @@ volumes:
 configs:
   openviking: {file: ov.conf}
   ragfs: {file: ragfs.yaml}
+  tables: {file: tables.sql}
   vector_server: {file: vector_server.py}

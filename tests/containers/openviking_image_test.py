@@ -1,5 +1,10 @@
-"""Runs the files in deploy/openviking unchanged, on a Debian 13 that is laid out like OpenViking's image."""
+"""Runs the files in deploy/openviking, on a Debian 13 that is laid out like OpenViking's image.
 
+That system has OpenViking 0.5.2, which cannot use PostgreSQL, so the replicas run without it.
+tests/procedures/production_test.py runs their whole configuration with a newer OpenViking, but without containers.
+"""
+
+import base64
 import contextlib
 import json
 import re
@@ -15,6 +20,7 @@ from harness.debian_system import APT, Debian
 from harness.fake_models import FakeModels
 from harness.openviking_environment import REQUIREMENTS, VERSION, loaded_modules
 from harness.openviking_server import TIMEOUT_S, Api, poll
+from harness.production_guide import remove_database
 from harness.s3_servers import KEY, SECRET, minio_process, responds
 from harness.support import ROOT, installed_tool, run
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
@@ -66,6 +72,7 @@ def image(podman) -> str:
     assert "does not load RAGFS" in podman(*RUN, base, "sh", "-c", f"! {check} 2>&1")
     podman.build_as_documented(GUIDE)
     assert podman(*RUN, "openviking-ragfs", "sh", "-c", "command -v c++ || true") == ""
+    podman(*RUN, "openviking-ragfs", "python", "-c", "import psycopg")
     podman("tag", "localhost/openviking-ragfs", "docker.io/library/openviking-ragfs")  # as Docker names it
     return "openviking-ragfs"
 
@@ -78,6 +85,10 @@ def bucket_and_models(folder: Path):
         run(["iptables", "-t", "nat", "-A", "PREROUTING", "-d", HOST, "-j", "DNAT", "--to-destination", "127.0.0.1"])
         variables = {
             "ROOT_API_KEY": HEADERS["X-API-Key"],
+            "DATABASE_PASSWORD": "password",
+            "MASTER_KEY": bytes(32).hex(),
+            "META_STORE_KEY": base64.b64encode(bytes(32)).decode(),
+            "OPENVIKING_SOURCES": str(folder),
             "S3_ENDPOINT": f"http://{HOST}:9000",
             "S3_REGION": "us-east-1",
             "S3_BUCKET": "tree",
@@ -90,6 +101,18 @@ def bucket_and_models(folder: Path):
         assert re.findall(r"^(\w+)=", section, re.MULTILINE) == list(variables)
         (folder / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
         yield models
+
+
+def remove_database_service(folder: Path) -> None:
+    import yaml  # not installed yet when the build lists the tests
+
+    project = yaml.safe_load((folder / "compose.yaml").read_text())
+    del project["services"]["database"], project["services"]["replica-1"]["depends_on"]["database"]
+    (folder / "compose.yaml").write_text(json.dumps(project))
+    settings = json.loads((folder / "ov.conf").read_text())
+    remove_database(settings)
+    del settings["encryption"]  # 0.5.2 takes its root key only from a file
+    (folder / "ov.conf").write_text(json.dumps(settings))
 
 
 def test_two_replicas_on_one_bucket(image, podman, tmp_path):
@@ -107,6 +130,8 @@ def test_two_replicas_on_one_bucket(image, podman, tmp_path):
         return stats["coordination"]["/local"]["mode"] == "redis" and stats["hits"] >= 10
 
     with bucket_and_models(folder) as models, podman.compose(folder / "compose.yaml") as compose:
+        compose("config", "--quiet")
+        remove_database_service(folder)
         with podman.checking_health():
             compose("up", "--wait", "--pull=never")
         for replica, container in zip(replicas, containers):

@@ -13,7 +13,7 @@ from harness.support import BUILD, ROOT, run
 from pages import blocks
 
 OTHER_FILE = re.compile(r"# *(?!ragfs)[\w./-]*(?<!ragfs)\.ya?ml\b")
-OTHER_PROGRAMS = ("alerts", "compose", "demo", "prometheus")  # prefixes of YAML files that are not ours
+OTHER_PROGRAMS = ("alerts", "compose", "demo", "helm", "prometheus")  # prefixes of YAML files that are not ours
 HERE_DOCUMENT = re.compile(
     r"(?P<name>[\w-]+\.ya?ml|ov\.conf)\b[^\n]*<< *'?(?P<end>\w+)'?\n(?P<text>.*?)^(?P=end)$", re.M | re.S
 )

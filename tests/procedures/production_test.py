@@ -1,8 +1,10 @@
 """Runs the set-ups of docs/guides/production.md with the guide's own files and commands."""
 
+import base64
 import contextlib
 import itertools
 import json
+import os
 import re
 import shlex
 import shutil
@@ -15,11 +17,12 @@ from pathlib import Path
 import pytest
 
 from harness.backup_guide import run_block
-from harness.command import ragfs, try_ragfs
+from harness.command import ragfs, ragfs_json, try_ragfs
+from harness.database_servers import psql, serve_postgresql
 from harness.fake_models import FakeModels
 from harness.lender_calls import LenderCalls
 from harness.levels import full
-from harness.openviking_environment import Environment
+from harness.openviking_environment import EXISTING, RELEASE, Environment
 from harness.openviking_server import Api, Server, poll
 from harness.production_guide import (
     DISK,
@@ -29,20 +32,25 @@ from harness.production_guide import (
     WITH_MODULE_FILE,
     block,
     headers_of,
+    remove_database,
     set_up_files,
 )
 from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below
 from harness.s3_outages import Outage
-from harness.s3_proxy import S3Proxy
+from harness.s3_proxy import S3Proxy, endpoint
 from harness.s3_servers import minio_process, responds
-from harness.support import FULL, ROOT, ServerProcess, reserved_port, server_directory, wait_until
+from harness.support import FULL, ROOT, ServerProcess, reserved_port, run, server_directory, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 BACKUP_PAGE, UPGRADE_PAGE = ROOT / "docs/operations/backup.md", ROOT / "docs/operations/upgrade.md"
 NOTE = "viking://resources/hello.md"
 LOCK_EXPIRY_S = 30
+COMPOSE = "the files in deploy/openviking"  # a further set-up, besides the headings of the guide
+# With an older OpenViking, the replicas run without PostgreSQL, as the guide says for 0.5.2.
+HAS_DATABASE = RELEASE >= (0, 6, 0)
+MASTER_KEY, META_STORE_KEY, DATABASE_PASSWORD = bytes(32).hex(), base64.b64encode(bytes(32)).decode(), "secret"
 
 
 class Site:
@@ -54,17 +62,17 @@ class Site:
         self.minio = stack.enter_context(minio_process(Path(stack.enter_context(server_directory())), port))
         self.store, self.outage = f"http://127.0.0.1:{port}", Outage()
         self._endpoint = stack.enter_context(S3Proxy(self.store, self.outage)).url if has_proxy else self.store
-        self._redis = stack.enter_context(RedisServer())
-        self._redis.require_password(VARIABLES["REDIS_PASSWORD"])
+        self.redis = stack.enter_context(RedisServer())
+        self.redis.require_password(VARIABLES["REDIS_PASSWORD"])
         self.models = stack.enter_context(FakeModels())
         self._environment = Environment(folder / "environment")
         self._environment.install()
-        self._variables = WITH_MODULE_FILE
+        self.variables, self.database = WITH_MODULE_FILE, None
 
     def borrow(self, *parts: str) -> LenderCalls:
         """Applies to the servers that are created afterwards."""
         lender = LenderCalls(self._environment, *parts)
-        self._variables = WITH_MODULE_FILE | lender.variables
+        self.variables = WITH_MODULE_FILE | lender.variables
         return lender
 
     def start_vector_server(self) -> dict:
@@ -77,15 +85,70 @@ class Site:
         self._stack.enter_context(ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/health")))
         return {"backend": "http", "url": f"http://127.0.0.1:{port}"}
 
+    def start_database(self) -> None:
+        """Follows "The database" if HAS_DATABASE. The replicas that are created afterwards use that database."""
+        if not HAS_DATABASE:
+            return
+        self._folder.parent.chmod(0o711)  # for the user of PostgreSQL
+        (folder := self._folder / "postgresql").mkdir()
+        self.database = self._stack.enter_context(contextlib.contextmanager(serve_postgresql)(folder))
+        rules = folder / "data/pg_hba.conf"
+        rules.write_text(f"host all openviking 127.0.0.1/32 scram-sha-256\n{rules.read_text()}")
+        psql(self.database, f"SELECT pg_reload_conf(); CREATE ROLE openviking LOGIN PASSWORD '{DATABASE_PASSWORD}'")
+        psql(self.database, "CREATE DATABASE openviking OWNER openviking")
+        preparation = block(REPLICAS, "sh", 1).replace("db.internal", "127.0.0.1").replace("YOUR_KEY", META_STORE_KEY)
+        exported = self.shell(preparation.replace("YOUR_PASSWORD", DATABASE_PASSWORD) + "env")
+        self.variables = self.variables | dict(re.findall(r"^(PG\w+|QUEUE_DSN|META_STORE_KEY)=(.*)", exported, re.M))
+        self.variables["PGPORT"] = str(self.database["port"])
+        self.variables["QUEUE_DSN"] += f" port={self.database['port']}"
+        self.shell(re.sub(r"git clone .*", "", block(REPLICAS, "sh", 2)))
+
+    def shell(self, commands: str, server: Server | None = None) -> str:
+        """Runs a block in OpenViking's environment, and as the user of `server` if it is given. Returns the output."""
+        for old, new in (("pip ", "python -m pip "), ("~/OpenViking", EXISTING / "source"), ("~/ragfs", ROOT)):
+            commands = commands.replace(old, str(new))
+        variables = self.variables | {"PATH": f"{self._environment.python.parent}:{os.environ['PATH']}"}
+        if server:
+            variables |= self._environment.variables(home=server.folder)
+        return run(["sh", "-ec", commands], env=variables, cwd=server.folder if server else self._folder)
+
+    def _compose_files(self, home: Path) -> tuple[dict, str]:
+        """Like set_up_files(). Also adds the variables of compose.yaml and its file .env."""
+        self.redis.require_password("")
+        ov_conf, ragfs_yaml, compose = (
+            (ROOT / "deploy/openviking" / name).read_text().replace("redis://redis:6379", self.redis.url)
+            for name in ("ov.conf", "ragfs.yaml", "compose.yaml")
+        )
+        settings = json.loads(ov_conf.replace("/app/.openviking", str(home)))
+        self.variables = self.variables | {"S3_ENDPOINT": self._endpoint, "S3_REGION": "us-east-1", "S3_BUCKET": "tree"}
+        if not self.database:
+            remove_database(settings)
+            del settings["encryption"]
+            return settings, ragfs_yaml
+        dsn = re.search(r"QUEUE_DSN: (.*)", compose)[1].replace("${DATABASE_PASSWORD:?}", DATABASE_PASSWORD)
+        self.variables["QUEUE_DSN"] = dsn.replace("host=database", f"host=127.0.0.1 port={self.database['port']}")
+        self.variables |= {"DATABASE_PASSWORD": DATABASE_PASSWORD, "MASTER_KEY": MASTER_KEY}
+        return settings, ragfs_yaml
+
     def server(self, heading: str, has_memory_locks: bool = False, vectors: dict | None = None) -> Server:
         """A stopped server with the guide's two files, in which this machine's addresses replace the examples."""
         home = self._folder / f"host{next(self._numbers)}"
-        settings, ragfs_yaml = set_up_files(heading, home, self._endpoint, self._redis.url, has_memory_locks)
+        if heading == COMPOSE:
+            settings, ragfs_yaml = self._compose_files(home)
+        else:
+            settings, ragfs_yaml = set_up_files(
+                heading, home, self._endpoint, self.redis.url, has_memory_locks, has_database=bool(self.database)
+            )
+        if meta_store := settings["storage"].get("meta_store"):
+            meta_store["params"] |= {"host": "127.0.0.1", "port": self.database["port"]}
         if vectors:
             settings["storage"]["vectordb"] = vectors
         settings |= self.models.settings()
         settings["vlm"]["max_concurrent"] = 4  # an import then reads most files while earlier ones are summarized
-        server = Server(self._environment, home / "server", settings, **self._variables)
+        server = Server(self._environment, home / "server", settings, **self.variables)
+        if meta_store and heading == REPLICAS:
+            (server.folder / ".openviking").mkdir()
+            (server.folder / ".openviking/master.key").write_text(f"{MASTER_KEY}\n")
         (server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         return self._stack.enter_context(server)
 
@@ -108,10 +171,10 @@ def api_of(server: Server) -> Api:
     return Api(server.port, headers_of(server.settings))
 
 
-def run_commands(server: Server, commands: str) -> str:
+def run_commands(server: Server, commands: str, variables: dict = WITH_MODULE_FILE) -> str:
     """Runs a block of `ragfs` commands. Returns their standard error."""
     lines = commands.splitlines()
-    return "".join(ragfs(*shlex.split(line)[1:], cwd=server.folder, env=WITH_MODULE_FILE).stderr for line in lines)
+    return "".join(ragfs(*shlex.split(line)[1:], cwd=server.folder, env=variables).stderr for line in lines)
 
 
 def run_curl(server: Server, commands: str) -> str:
@@ -254,23 +317,189 @@ def test_openvikings_own_collectors_and_stats(heading, borrowed, tmp_path):
         lender.check()
 
 
+@contextlib.contextmanager
+def fake_connector():
+    """Yields the section of ov.conf for a service that accepts every import. OpenViking cannot watch a local URL."""
+    reply = json.dumps({"task_key": "key", "Status": "succeeded"}).encode()
+    with endpoint(lambda _request: (200, {"content-type": "application/json"}, reply)) as url:
+        yield {"connector": {"enable": True, "connector": url, "tracker": url, "poll_interval_ms": 200}}
+
+
+def add_watch(api: Api, name: str) -> str:
+    """Returns the ID of the task of the first import."""
+    request = {"path": f"tos://bucket/{name}", "to": f"viking://resources/{name}", "watch_interval": 600}
+    return api.call("POST", "resources", request)["task_id"]
+
+
+def watches(api: Api) -> list[str]:
+    return sorted(watch["to_uri"].rpartition("/")[2] for watch in api.call("GET", "watches")["tasks"])
+
+
+def root_of(server: Server) -> Api:
+    return Api(server.port, {"X-API-Key": VARIABLES["ROOT_API_KEY"]})
+
+
+def accounts(server: Server) -> list[str]:
+    return sorted(account["account_id"] for account in root_of(server).call("GET", "admin/accounts"))
+
+
+def create_account(server: Server) -> dict:
+    return root_of(server).call("POST", "admin/accounts", {"account_id": "acme", "admin_user_id": "alice"})
+
+
+def member_of(server: Server, user: str) -> Api:
+    """A user of the account "acme", who has the role that the server has stored."""
+    return Api(server.port, headers_of(server.settings) | {"X-OpenViking-Account": "acme", "X-OpenViking-User": user})
+
+
+def write_note(api: Api, uri: str) -> None:
+    api.call("POST", "content/write", {"uri": uri, "content": "Text", "mode": "create", "wait": True})
+
+
+def check_doctor(site: Site, server: Server) -> None:
+    """Also checks that the defaults of OpenViking's Redis instance do not replace those of our cache."""
+    (server.folder / "ov.conf").write_text(json.dumps(server.settings))
+    options = {"cwd": server.folder, "env": site.variables | {"PATH": "/nonexistent"}}  # skips the slow module probe
+    findings = ragfs_json("--config", "ov.conf", "doctor", **options)["findings"]
+    warned = {finding["subject"] for finding in findings if finding["detail"].startswith("warning")}
+    assert warned == ({"module"} if HAS_DATABASE else {"module", "replicas"}), findings
+    shown = ragfs("--config", "ov.conf", "config", "show", **options).stdout
+    assert not re.search(r"default_ttl_seconds: 300|operation_timeout_ms: 5000", shown), shown
+
+
+def check_that_tasks_are_shared(one: Api, other: Api) -> None:
+    upload = one.upload({"page.md": "Text."})
+    task = other.call("POST", "resources", {"temp_file_id": upload, "to": "viking://resources/book"})["task_id"]
+    for api in (one, other):
+        api.wait_for_task(task)
+    notes = [f"viking://resources/note{number}.md" for number in range(4)]
+    for api, uri in zip(itertools.cycle([one, other]), notes):  # either replica may run the job that a write waits for
+        write_note(api, uri)
+    assert not unindexed(other, [*notes, "viking://resources/book/page/page.md"])
+
+
+def check_that_watches_and_accounts_are_shared(one: Server, other: Server) -> None:
+    tasks = [add_watch(api_of(one), "first"), add_watch(api_of(other), "second")]
+    create_account(one)
+    for server in (one, other):
+        for task in tasks:
+            api_of(server).wait_for_task(task)
+        assert watches(api_of(server)) == ["first", "second"] and "acme" in accounts(server)
+
+
+def check_that_a_job_survives_its_replica(site: Site, one: Server, other: Server) -> None:
+    """Only `one` runs at first, so that it takes the job."""
+    with site.models.stalled() as is_summarizing:
+        task = api_of(one).start_import({"page.md": "Text."}, "viking://resources/orphan")
+        assert is_summarizing.wait(300)
+        one.kill()
+    other.start()
+    api_of(other).wait_for_task(task)
+    assert not unindexed(api_of(other), ["viking://resources/orphan/page/page.md"])
+
+
+def check_the_loss_of_redis(site: Site, one: Api, other: Api) -> None:
+    def summaries_are_refreshed(api: Api, uri: str) -> bool:
+        """Writes the file and removes it. Each of these requests must succeed."""
+        write_note(api, uri)
+        assert other.call("GET", "content/read", uri=uri) == "Text" and not unindexed(other, [uri])
+        return (api.call("DELETE", "fs", uri=uri) or {}).get("semantic_status") != "failed"
+
+    site.redis.kill()
+    one.call("POST", "sessions/outage/messages", {"role": "user", "content": "Hello"})
+    assert len(other.call("GET", "sessions/outage/context")["messages"]) == 1
+    assert summaries_are_refreshed(one, "viking://resources/outage.md") != HAS_DATABASE
+
+    site.redis.password = ""
+    site.redis.start()
+    site.redis.require_password(VARIABLES["REDIS_PASSWORD"])
+    uris = (f"viking://resources/after{number}.md" for number in itertools.count())
+    poll(lambda: summaries_are_refreshed(one, next(uris)), "the first replica to use the new Redis")
+    poll(lambda: summaries_are_refreshed(other, next(uris)), "the second replica to use the new Redis")
+
+
+def check_the_dump(site: Site, one: Server, other: Server) -> None:
+    site.shell(block(REPLICAS, "sh", 3))
+    for server in (one, other):
+        server.stop()
+    psql(site.database, "DROP DATABASE openviking")
+    psql(site.database, "CREATE DATABASE openviking OWNER openviking")
+    site.shell(block(REPLICAS, "sh", 4))
+    other.start()
+    assert watches(api_of(other)) == ["first", "second"] and "acme" in accounts(other)
+    write_note(api_of(other), NOTE)
+    assert not unindexed(api_of(other), [NOTE])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("set_up", [REPLICAS, COMPOSE], ids=["guide", "compose"])
+def test_two_replicas_share_their_state(set_up, tmp_path):
+    with fake_connector() as connector, running_site(tmp_path) as site:
+        for setting in re.findall(r"^(maxmemory\S*) (.+)", block(REPLICAS, "text"), re.M):
+            site.redis.succeed("CONFIG", "SET", *setting)
+        site.start_database()
+        vectors = site.start_vector_server()
+        one, other = (site.server(set_up, vectors=vectors) for _ in range(2))
+        for server in (one, other):
+            server.settings |= connector
+        check_doctor(site, one)
+        one.start()
+        if HAS_DATABASE and set_up == REPLICAS:
+            check_that_a_job_survives_its_replica(site, one, other)
+            one.start()
+        else:
+            other.start()
+        check_that_tasks_are_shared(api_of(one), api_of(other))
+        if HAS_DATABASE:
+            check_that_watches_and_accounts_are_shared(one, other)
+        stats = ragfs("--json", "--config", "ov.conf", "cache", "stats", cwd=one.folder, env=site.variables).stdout
+        assert {json.loads(line)["coordination"]["/local"]["mode"] for line in stats.splitlines()} == {"redis"}
+        if set_up == REPLICAS:
+            check_the_loss_of_redis(site, api_of(one), api_of(other))
+        if HAS_DATABASE and set_up == REPLICAS:
+            check_the_dump(site, one, other)
+
+
+def check_the_move_to_sqlite(site: Site, server: Server, admin: Api) -> None:
+    """The server is running with its metadata in files. `admin` has a user's own key."""
+    admin.wait_for_task(add_watch(admin, "news"))
+    admin.call("POST", "system/wait", {})
+    server.stop()
+    server.settings["storage"] |= json.loads(block("Changing `meta_store`", "json"))
+    (server.folder / "ov.conf").write_text(json.dumps(server.settings))
+    site.shell(block("Changing `meta_store`", "sh"), server)
+    server.start()
+    assert watches(admin) == ["news"] and "acme" in accounts(server)
+
+
+def check_what_must_be_created_again(replica: Server, secret: str) -> None:
+    admin, bob = member_of(replica, "alice"), member_of(replica, "bob")
+    assert "acme" not in accounts(replica)
+    assert admin.request("GET", "content/read", uri=secret)[0] == 403, "the ACL must remain, but not the role"
+    create_account(replica)
+    assert watches(admin) == []
+    root_of(replica).call("POST", "admin/accounts/acme/users", {"user_id": "bob"})
+    admin.wait_for_task(add_watch(admin, "news"))
+    assert watches(admin) == ["news"] and bob.request("GET", "content/read", uri=secret)[0] == 403
+
+
 def test_a_move_to_replicas_keeps_search_and_access_rules(tmp_path):
     secret = "viking://resources/pay.md"
 
-    def api_as(server: Server, user: str, role: str) -> Api:
-        identity = {"X-OpenViking-Account": "acme", "X-OpenViking-User": user, "X-OpenViking-Role": role}
-        return Api(server.port, headers_of(server.settings) | identity)
-
-    with running_site(tmp_path) as site:
+    with fake_connector() as connector, running_site(tmp_path) as site:
+        site.start_database()
         old, replica = site.server(DISK), site.server(REPLICAS)
-        old.settings["server"] |= {key: replica.settings["server"][key] for key in ("auth_mode", "root_api_key")}
+        old.settings["server"]["root_api_key"] = replica.settings["server"]["root_api_key"]
+        for server in (old, replica) if HAS_DATABASE else ():
+            server.settings |= connector
         old.start()
-        root, admin = Api(old.port, {"X-API-Key": VARIABLES["ROOT_API_KEY"]}), api_as(old, "alice", "admin")
-        root.call("POST", "admin/accounts", {"account_id": "acme", "admin_user_id": "alice"})
-        root.call("PATCH", "admin/accounts/acme/settings", {"acl": {"enabled": True}})
+        admin = Api(old.port, {"X-API-Key": create_account(old)["user_key"]})
+        root_of(old).call("PATCH", "admin/accounts/acme/settings", {"acl": {"enabled": True}})
         for uri in (NOTE, secret):
             admin.call("POST", "content/write", {"uri": uri, "content": "Hello", "mode": "create", "wait": True})
         admin.call("PUT", "acl", {"uri": secret, "acl_mode": "restricted", "entries": []})
+        if HAS_DATABASE:
+            check_the_move_to_sqlite(site, old, admin)
         admin.call("POST", "system/wait", {})
         old.stop()
 
@@ -278,9 +507,12 @@ def test_a_move_to_replicas_keeps_search_and_access_rules(tmp_path):
         replica.settings["storage"]["vectordb"] = site.start_vector_server()
         shutil.copy(old.folder / "ov.conf", replica.folder / "old.conf")
         (replica.folder / "ov.conf").write_text(json.dumps(replica.settings))
-        run_commands(replica, block("Move to replicas", "sh").replace("import copy", "import copy --accept-lost-acls"))
+        commands = block("Move to replicas", "sh").replace("import copy", "import copy --accept-lost-acls")
+        run_commands(replica, commands, site.variables)
         replica.start()
-        bob, admin = api_as(replica, "bob", "user"), api_as(replica, "alice", "admin")
+        if HAS_DATABASE:
+            check_what_must_be_created_again(replica, secret)
+        bob, admin = member_of(replica, "bob"), member_of(replica, "alice")
         assert is_found(bob) and bob.call("GET", "content/read", uri=NOTE) == "Hello"
         assert bob.request("GET", "content/read", uri=secret)[0] == 403 and unindexed(bob, [secret])
         assert admin.call("GET", "content/read", uri=secret) == "Hello" and not unindexed(admin, [secret])
