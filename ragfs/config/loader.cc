@@ -68,12 +68,14 @@ Result<Config> load_config(const std::string& file, MountsNeeded mounts, const C
   return parse_config(text, file, mounts, complete);
 }
 
-bool has_ov_queues_in_provider(const Config& config) {
+bool has_ov_state_in_provider(const Config& config) {
   if (!config.is_ov_conf) return false;
   const Result<JsonDocument> conf = read_ov_conf_again(config);
   if (!conf) return true;
-  const std::string queues = ov_provider_section(*conf, OvService::queues);
-  return !queues.empty() && queues == ov_main_provider_section(*conf);
+  const std::string main = ov_main_provider_section(*conf);
+  const auto is_in_main = [&](OvService service) { return ov_provider_section(*conf, service) == main; };
+  // Redis must not evict the counters of OpenViking's coordination either, because it skips jobs by comparing them.
+  return !main.empty() && (is_in_main(OvService::queues) || is_in_main(OvService::coordination));
 }
 
 std::optional<OvQueues> ov_queues(const Config& config) {

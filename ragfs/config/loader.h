@@ -30,9 +30,9 @@ Result<Config> load_config(const std::string& file, MountsNeeded mounts = Mounts
 Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts = MountsNeeded::yes,
                             const CompleteConfig& complete = {});
 
-// Whether `config` comes from an ov.conf that keeps OpenViking's queues in the cache provider. They are no mount of the
-// Config, so this reads the file again. Returns true if that fails.
-bool has_ov_queues_in_provider(const Config& config);
+// Whether `config` comes from an ov.conf that keeps OpenViking's queues or coordination in the cache provider. The
+// Config has neither, so this reads the file again. Returns true if that fails.
+bool has_ov_state_in_provider(const Config& config);
 struct OvQueues {
   Result<CacheConfig> provider;
   bool is_named_instance = false;  // the file has the form of OpenViking 0.5.6 and later

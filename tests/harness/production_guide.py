@@ -19,7 +19,15 @@ def block(heading: str, language: str, number: int = 0, page: Path = GUIDE) -> s
     return re.findall(rf"```{language}\n(.*?)```", section, re.S)[number]
 
 
-def set_up_files(heading: str, home: Path, endpoint: str, redis_url: str, has_memory_locks: bool) -> tuple[dict, str]:
+def remove_database(settings: dict) -> None:
+    """Changes the ov.conf of replicas as the guide says for OpenViking 0.5.2."""
+    storage = settings["storage"]
+    del settings["cache"], storage["meta_store"], storage["agfs"]["queuefs"], storage["agfs"]["coordination"]
+
+
+def set_up_files(
+    heading: str, home: Path, endpoint: str, redis_url: str, has_memory_locks: bool, has_database: bool = False
+) -> tuple[dict, str]:
     """Returns the sections of ov.conf, without a vector store, and the text of ragfs.yaml.
 
     Creates their directories in `home`. On S3, they use the prefixes `prod` and `backup` of the bucket `tree`.
@@ -42,6 +50,10 @@ def set_up_files(heading: str, home: Path, endpoint: str, redis_url: str, has_me
     settings = json.loads(ov_conf)
     del settings["server"]["host"], settings["server"]["port"]
     settings["storage"].pop("vectordb", None)  # one process needs no remote store
+    if heading != DISK:
+        settings["server"]["executor_threads"] = 64  # the guide's advice for old releases, and the later default
+    if heading == REPLICAS and not has_database:
+        remove_database(settings)
     if has_memory_locks:
         settings["storage"]["agfs"] |= json.loads(block(S3, "json", 1))["storage"]["agfs"]
     return settings, ragfs_yaml

@@ -14,6 +14,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/doctor/module_probe.h"
 #include "ragfs/cli/doctor/queue_format.h"
+#include "ragfs/cli/doctor/replica_state.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/clock.h"
@@ -427,6 +428,7 @@ std::vector<Finding> run_checks(Session& session, const Serving& serving) {
   if (for_openviking) {
     check_openviking_storage(*config, serving, findings);
     if (std::optional<Finding> queues = check_queue_format(*config)) findings.push_back(*std::move(queues));
+    if (std::optional<Finding> replicas = check_replica_state(*config)) findings.push_back(*std::move(replicas));
     return findings;
   }
   check_server_start(*config, serving.is_served, findings);

@@ -327,7 +327,7 @@ Result<void> remove_unusable_redis(Config& config) {
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
   // The provider itself detects the queues that are mounted later, as in the Python module.
-  const bool has_state = has_queues_or_locks_in_redis(config) || has_ov_queues_in_provider(config);
+  const bool has_state = has_queues_or_locks_in_redis(config) || has_ov_state_in_provider(config);
   return open_configured_provider(config.cache, {.log = log, .shares_redis_with_state = has_state});
 }
 
