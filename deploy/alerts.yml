@@ -49,7 +49,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The cache provider {{ $labels.provider }} of {{ $labels.instance }} is failing.
-          description: Reads go to the backends, or fail in strict mode. `ragfs doctor` shows the cause.
+          description: >-
+            {{ if eq $labels.provider "pathlock" }}This is the server of the path locks, so writes fail.
+            {{- else }}Reads go to the backends, or fail in strict mode.{{ end }} `ragfs doctor` shows the cause.
 
       - alert: RagfsCacheProviderDegraded
         expr: >-

@@ -56,6 +56,7 @@ tests:
     input_series:
       - {series: 'ragfs_cache_provider_up{job="ragfs", instance="a", provider="redis"}', values: 1x4 0x9 1x9}
       - {series: 'ragfs_cache_provider_up{job="ragfs", instance="b", provider="redis"}', values: 1x4 0 1x2 0 1x13}
+      - {series: 'ragfs_cache_provider_up{job="ragfs", instance="c", provider="pathlock"}', values: 1x4 0x9 1x9}
     alert_rule_test:
       - {alertname: RagfsCacheProviderDown, eval_time: 6m}
       - alertname: RagfsCacheProviderDown
@@ -65,6 +66,10 @@ tests:
             exp_annotations:
               summary: The cache provider redis of a is failing.
               description: Reads go to the backends, or fail in strict mode. `ragfs doctor` shows the cause.
+          - exp_labels: {job: ragfs, instance: c, provider: pathlock, severity: warning}
+            exp_annotations:
+              summary: The cache provider pathlock of c is failing.
+              description: This is the server of the path locks, so writes fail. `ragfs doctor` shows the cause.
       - {alertname: RagfsCacheProviderDown, eval_time: 16m}
 
   # a probes a lost node, b has rare timeouts, and c has lost the whole provider.

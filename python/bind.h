@@ -57,6 +57,7 @@ void bind_listings(ClientClass& type);  // ls, tree_directory
 void bind_batches(ClientClass& type);   // read_many, stat_many, list_with_abstracts, write_context
 void bind_mounts(ClientClass& type);    // mount, health, get_stats, metrics, ...
 void bind_locks(ClientClass& type);     // pathlock_*
+void bind_lock_status(py::module_& module, ClientClass& type);  // for the reports on borrowed locks
 void bind_snapshots(py::module_& module, ClientClass& type);
 // Creates the value of `client->async_locks`.
 std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client);

@@ -12,6 +12,7 @@
 
 #include "python/async_locks.h"
 #include "python/bind.h"
+#include "ragfs/locks/borrowed_lock_status.h"
 #include "ragfs/locks/manager/lock_token.h"
 
 namespace ragfs::python {
@@ -283,7 +284,41 @@ py::object observe(BoundClient& self, py::handle ctx, py::handle account_scope) 
   return out;
 }
 
+// `observed` is a result of the lender's pathlock_observe(). A later OpenViking may omit any of its keys.
+void answer_figures(BorrowedLockStatus& status, const py::dict& observed, uint64_t refused, uint64_t waits,
+                    uint64_t wait_ns) {
+  const auto count = [&](const char* key) { return observed.attr("get")(key, 0).cast<uint64_t>(); };
+  BorrowedLockFigures figures{.active = count("active_locks"),
+                              .refused = refused,
+                              .stale_removed = count("stale_locks_removed"),
+                              .waits = {.waits = waits, .wait_ns = wait_ns, .waiting = count("waiting_locks")}};
+  for (const py::handle item : observed.attr("get")("conflicts", py::tuple())) {
+    const auto text = [&](const char* key) { return item.attr("get")(key, "").cast<std::string>(); };
+    figures.conflicts.push_back({.lock_path = text("lock_path"),
+                                 .owner = text("conflicting_owner"),
+                                 .tree = text("conflicting_kind") == "Tree"});
+  }
+  status.answer_figures(std::move(figures));
+}
+
 }  // namespace
+
+void bind_lock_status(py::module_& module, ClientClass& type) {
+  using Question = BorrowedLockStatus::Question;
+  const auto waiter = [](Question question) {
+    return [question](BorrowedLockStatus& status) {
+      return without_gil_or_signals([&] { return status.wait_for(question); });
+    };
+  };
+  py::class_<BorrowedLockStatus, std::shared_ptr<BorrowedLockStatus>>(module, "_LockStatus")
+      .def("has_server", &BorrowedLockStatus::has_server)
+      .def("set_server", &BorrowedLockStatus::set_server, arg("name"))
+      .def("wait_for_figures_question", waiter(Question::figures))
+      .def("wait_for_health_question", waiter(Question::health))
+      .def("answer_figures", answer_figures, arg("observed"), arg("refused"), arg("waits"), arg("wait_ns"))
+      .def("answer_health", &BorrowedLockStatus::answer_health, arg("failure"));
+  type.def("_lock_status", [](BoundClient& self) { return self.client->instance().locks().borrowed(); });
+}
 
 void bind_locks(ClientClass& type) {
   bind_acquire(type);

@@ -4,12 +4,14 @@
 
 #include <algorithm>
 #include <array>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <utility>
 
 #include "python/bind.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/terminal_text.h"
+#include "ragfs/fs/stats_file_system.h"
 #include "ragfs/mirror/mirror.h"
 
 namespace ragfs::python {
@@ -178,6 +180,40 @@ std::vector<MountOperations> by_plugin(std::vector<MountOperations> mounts) {
   return sums;
 }
 
+// Returns upstream's name for the error that we raise for `code` (client_error.cc).
+std::string_view upstream_kind_name(ErrorCode code) {
+  switch (code) {
+    case ErrorCode::read_only: return kind_name(ErrorCode::permission_denied);
+    case ErrorCode::full:
+    case ErrorCode::too_large: return kind_name(ErrorCode::io);
+    case ErrorCode::unavailable: return kind_name(ErrorCode::network);
+    case ErrorCode::lock_conflict: return "path_lock";
+    case ErrorCode::not_supported: return kind_name(code);
+    default: return kind_name(std::min(code, ErrorCode::internal));  // upstream has all codes up to that one
+  }
+}
+
+// As in upstream, a series exists only after its first error, and a lookup of a missing path counts as `not_found`.
+void error_metrics(const Instance& instance, MetricList& out) {
+  std::map<std::array<std::string, 3>, uint64_t> totals;  // by plugin, operation and kind
+  for (const MountStatus& status : instance.mounts()) {
+    const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(status.path));
+    if (!mount || mount->counted == nullptr) continue;
+    for (const ReportedOperation& reported : kReportedOperations) {
+      for (size_t i = 0; i < kErrorCodeCount; ++i) {
+        const auto code = static_cast<ErrorCode>(i);
+        uint64_t count = mount->counted->errors(reported.operation, code);
+        if (reported.operation == Operation::rename) count += mount->counted->errors(Operation::replace, code);
+        if (count > 0) totals[{status.type, reported.name, std::string(upstream_kind_name(code))}] += count;
+      }
+    }
+  }
+  for (const auto& [key, count] : totals) {
+    out.counter("ragfs_operation_errors_total",
+                labels({{"error_kind", key[2]}, {"operation", key[1]}, {"plugin", key[0]}}), count);
+  }
+}
+
 void cache_metrics(const CacheReport& report, MetricList& out) {
   const auto count = [&](std::string_view name) -> uint64_t {
     for (const auto& [key, value] : report.counters) {
@@ -209,7 +245,8 @@ void backup_metrics(const BackupStatus& status, MetricList& out) {
 }
 
 py::object metrics(BoundClient& self) {
-  const bool is_from_0_5_3 = self.client->locks().rules().is_from_0_5_3();
+  const std::vector<int>& release = self.client->options().openviking_release;
+  const bool is_from_0_5_3 = release >= std::vector{0, 5, 3};
   MetricList out(bucket_bounds_ns(is_from_0_5_3));
   const LockReport locks = self.client->locks().manager().report();
   out.gauge("lock_active", static_cast<double>(locks.active));
@@ -242,6 +279,7 @@ py::object metrics(BoundClient& self) {
       }
     }
   }
+  if (release >= std::vector{0, 5, 4}) error_metrics(self.client->instance(), out);
   const CacheReport cache = self.client->instance().cache_report();
   if (cache.configured) cache_metrics(cache, out);
   for (const auto& mirror : self.client->instance().mirrors()) backup_metrics(mirror->status(), out);

@@ -10,10 +10,12 @@
 
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
+#include "openviking/client/stored_files.h"
 #include "python/bind.h"
 #include "python/bind_borrowing.h"
 #include "python/bind_position.h"
 #include "python/bind_tree.h"
+#include "ragfs/config/ov_cache.h"
 
 namespace ragfs::python {
 namespace {
@@ -53,7 +55,8 @@ void default_to_own_interpreter(CacheConfig& cache) {
 }
 
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path,
-                                         std::vector<int> openviking_release, bool borrows_locks) {
+                                         std::vector<int> openviking_release,
+                                         std::optional<std::vector<int>> lock_rules, bool borrows_locks) {
   const std::string path = optional_text(config_path, "config_path").value_or("");
   const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
   nlohmann::json sections;
@@ -72,11 +75,32 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
+  options.lock_rules = std::move(lock_rules).value_or(openviking_release);
   options.openviking_release = std::move(openviking_release);
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw_verbatim(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(bound);
   return bound;
+}
+
+// Registers the functions with which the package compares an untested OpenViking with this release.
+void bind_comparison(py::module_& module) {
+  module.def("_redis_keys", ov_redis_keys);
+  module.def(
+      "_read_stored",
+      [](const std::string& directory, const std::string& root_key, const std::string& path) {
+        const auto data = without_gil([&] { return openviking::read_stored_file({directory, root_key, path}); });
+        if (!data) throw_verbatim({"RuntimeError", data.error().text()});
+        return bytes_object(*data);
+      },
+      py::arg("directory"), py::arg("root_key"), py::arg("path"));
+  module.def(
+      "_write_stored",
+      [](const std::string& directory, const std::string& root_key, const std::string& path, const std::string& data) {
+        const auto done = without_gil([&] { return openviking::write_stored_file({directory, root_key, path}, data); });
+        if (!done) throw_verbatim({"RuntimeError", done.error().text()});
+      },
+      py::arg("directory"), py::arg("root_key"), py::arg("path"), py::arg("data"));
 }
 
 }  // namespace
@@ -88,10 +112,12 @@ PYBIND11_MODULE(_native, module) {
   rp::ClientClass type(module, "Client");
   type.def(py::init(&rp::make_client), py::arg("config_path") = py::none(), py::arg("config") = py::none(),
            py::arg("git_config_path") = py::none(), py::kw_only(), py::arg("openviking_release") = py::tuple(),
-           py::arg("borrows_locks") = false);
+           py::arg("lock_rules") = py::none(), py::arg("borrows_locks") = false);
   rp::bind_files(type);
   rp::bind_mounts(type);
   rp::bind_locks(type);
+  rp::bind_lock_status(module, type);
+  rp::bind_comparison(module);
   rp::bind_borrowing(module, type);
   rp::bind_snapshots(module, type);
   rp::bind_tree(module);

@@ -8,6 +8,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/slack.h"
+#include "ragfs/locks/borrowed_lock_status.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs::openviking {
@@ -49,7 +50,10 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
                                    module_log());
   if (!instance) return provider_init_error(instance.error().text());
   (*instance)->locks().wait_for_orphans();
-  (*instance)->locks().follow(LockProtocol(options.openviking_release, (*instance)->config().pathlock.provider));
+  (*instance)->locks().follow(LockProtocol(options.lock_rules, (*instance)->config().pathlock.provider));
+  if (options.borrows_locks) {
+    (*instance)->locks().set_borrowed(std::make_shared<BorrowedLockStatus>(options.pathlock.provider));
+  }
   if (options.runtime && options.runtime->enabled) {
     Result<void> opened = (*instance)->open_upstream_cache(*options.runtime);
     if (opened) opened = (*instance)->upstream_cache()->invalidate();  // the previous run may have failed to
@@ -72,6 +76,7 @@ void Client::close() {
   constexpr int64_t kTimeoutMs = 2'000;
   instance_->locks().stop_renewal();
   if (closed_.exchange(true)) return;
+  if (const auto& borrowed = instance_->locks().borrowed()) borrowed->close();
   if (control_ != nullptr) control_->stop();
   mounts_.stop_caching();  // for later mounts
   (void)instance_->close(Deadline::in_ms(with_slack(kTimeoutMs)));

@@ -38,8 +38,10 @@ struct Options {
   // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
   bool may_have_replicas = false;
   bool has_openviking_cache = false;  // ov.conf has `cachefs.backend: cache`
-  // The release of OpenViking whose rules the path locks follow, such as {0, 6, 0}. Empty for another program.
+  // The version of OpenViking, such as {0, 6, 0}. Empty for another program.
   std::vector<int> openviking_release;
+  // The release whose rules the path locks follow. It can differ from openviking_release if that one is untested.
+  std::vector<int> lock_rules;
   // OpenViking's bundled module manages the locks of `pathlock`. The client's own are then private to this process.
   bool borrows_locks = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption

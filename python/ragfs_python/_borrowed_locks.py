@@ -18,6 +18,7 @@ from typing import Any
 from . import _extension, _host
 from ._extension import Client
 from ._lender import LenderClient, Mount
+from ._lock_reports import LockReports
 
 Request = dict[str, str]  # has the keys `path` and `kind`
 
@@ -71,6 +72,7 @@ class BorrowedLocks:
         self._mutex = threading.Lock()
         self._running: dict[Any, _Lease] = {}  # by the LockDeadline of each mutation in progress
         self._is_renewing = False
+        self._reports = LockReports(native._lock_status(), client)
 
     def method(self, name: str) -> Callable[..., Any]:
         """Wraps any lock method of the lender. A grant is recognized by its result, so a new method needs no code."""
@@ -79,21 +81,21 @@ class BorrowedLocks:
 
         def call(*args: Any, **kwargs: Any) -> Any:
             sent_s, result = time.monotonic(), None
-            with _warning_if_release(name):
+            with _warning_if_release(name), self._reports.counting(name, args, kwargs):
                 result = self.client.call(name, *args, **kwargs)
             self._forget_if_ended(name, args)
             return self._prepare(result, sent_s) if self._is_grant(result) else result
 
-        async def finish(pending: Awaitable[Any], sent_s: float, args: tuple[Any, ...]) -> Any:
+        async def finish(pending: Awaitable[Any], sent_s: float, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             result = None
-            with _warning_if_release(name):
+            with _warning_if_release(name), self._reports.counting(name, args, kwargs):
                 result = await pending
             self._forget_if_ended(name.removesuffix("_async"), args)
             return await asyncio.to_thread(self._prepare, result, sent_s) if self._is_grant(result) else result
 
         def start(*args: Any, **kwargs: Any) -> Awaitable[Any]:
             sent_s = time.monotonic()
-            work = asyncio.ensure_future(finish(self.client.method(name)(*args, **kwargs), sent_s, args))
+            work = asyncio.ensure_future(finish(self.client.method(name)(*args, **kwargs), sent_s, args, kwargs))
             # The lender goes on after a cancellation, and would renew forever a lease that nobody has got.
             result = asyncio.shield(work)
 
@@ -195,7 +197,8 @@ class BorrowedLocks:
             yield self._covering_lease(reference, requests)
             return
         sent_s = time.monotonic()
-        value = self.client.call("pathlock_acquire_batch", ctx, requests, self._timeout_s)
+        with self._reports.counting("pathlock_acquire_batch", (self._timeout_s,), {}):
+            value = self.client.call("pathlock_acquire_batch", ctx, requests, self._timeout_s)
         try:
             self._show_new_directories(value)
             yield _Lease(value, sent_s)

@@ -17,6 +17,7 @@ from types import ModuleType
 from typing import Any
 
 from . import _host
+from ._ov_conf import read_ov_conf
 
 # Only the last part of the name selects the module's init function, so ours keeps its place in sys.modules.
 _NAME = "_ragfs_lender.ragfs_python"
@@ -77,6 +78,24 @@ class Arguments:
         config = {"service_name": "openviking", **(self.config or {})}
         return {name: copy.deepcopy(config[name]) for name in ("service_name", *names) if name in config}
 
+    def file(self) -> dict[str, Any]:
+        """The content of `config_path`. It is empty if that file is invalid, which the extension reports."""
+        try:
+            return _section(read_ov_conf(self.config_path)) if self.config_path else {}
+        except (OSError, ValueError):
+            return {}
+
+    def agfs_of_file(self) -> dict[str, Any]:
+        return _section(_section(self.file().get("storage")).get("agfs"))
+
+    def lock_settings(self) -> dict[str, Any]:
+        section = (self.config or {}).get("pathlock")
+        return _section(self.agfs_of_file().get("pathlock") if section is None else section)
+
+
+def _section(value: Any) -> dict[str, Any]:
+    return value if isinstance(value, dict) else {}
+
 
 @dataclass(frozen=True)
 class Mount:
@@ -120,6 +139,7 @@ class LenderClient:
         self, config: dict[str, Any], config_path: str | None = None, git_config_path: str | None = None
     ) -> None:
         self._client = load().RAGFSBindingClient(config_path, config, git_config_path)
+        self.arguments = Arguments(config_path, config, git_config_path)
         self.is_inherited = False  # by a child of fork()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._mutex = threading.Lock()
@@ -127,6 +147,10 @@ class LenderClient:
 
     def has(self, name: str) -> bool:
         return hasattr(self._client, name)
+
+    def can_call(self, name: str) -> bool:
+        """Whether call() finds the method."""
+        return self.has(name) or self.has(f"{name}_async")
 
     def names(self) -> list[str]:
         return [name for name in dir(self._client) if not name.startswith("_")]

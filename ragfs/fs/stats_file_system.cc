@@ -34,6 +34,15 @@ bool is_failure_of_storage(const Error& error, const FileSystemTraits& traits) {
 
 StatsFileSystem::StatsFileSystem(std::shared_ptr<FileSystem> inner) : ForwardingFileSystem(std::move(inner)) {}
 
+uint64_t StatsFileSystem::errors(Operation operation, ErrorCode code) const {
+  return errors_[static_cast<size_t>(operation)][static_cast<size_t>(code)].load(std::memory_order_relaxed);
+}
+
+void StatsFileSystem::record_error(Operation operation, ErrorCode code) {
+  stats_.record_error(operation, code);
+  errors_[static_cast<size_t>(operation)][static_cast<size_t>(code)].fetch_add(1, std::memory_order_relaxed);
+}
+
 void StatsFileSystem::record_write(const Error* error) {
   if (error == nullptr) {
     if (failed_writes_.count != 0) failed_writes_.count = 0;
@@ -45,14 +54,14 @@ void StatsFileSystem::record_write(const Error* error) {
 }
 
 void StatsFileSystem::record_outcome(Operation operation, const Error* error) {
-  if (error != nullptr) stats_.record_error(operation, error->code);
+  if (error != nullptr) record_error(operation, error->code);
   if (always_writes(operation)) record_write(error);
 }
 
 bool StatsFileSystem::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   if (!inner_->try_not_found(ctx, path, call)) return false;
   stats_.record_call(operation_of(call));
-  stats_.record_error(operation_of(call), ErrorCode::not_found);
+  record_error(operation_of(call), ErrorCode::not_found);
   return true;
 }
 

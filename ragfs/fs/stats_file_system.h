@@ -5,6 +5,7 @@
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <memory>
 
@@ -18,6 +19,9 @@ class StatsFileSystem final : public ForwardingFileSystem<StatsFileSystem> {
   explicit StatsFileSystem(std::shared_ptr<FileSystem> inner);
 
   const OperationStats& stats() const { return stats_; }
+  // The calls of a counted `operation` that returned `code`. Unlike OperationSnapshot::errors, this includes ordinary
+  // answers, such as not_found for a lookup.
+  uint64_t errors(Operation operation, ErrorCode code) const;
 
   // The mutations that the storage has failed since the last successful one. Invalid requests do not count.
   struct FailedWrites {
@@ -61,10 +65,13 @@ class StatsFileSystem final : public ForwardingFileSystem<StatsFileSystem> {
 
   // `error` is nullptr after a success.
   void record_outcome(Operation operation, const Error* error);
+  void record_error(Operation operation, ErrorCode code);
   void record_write(const Error* error);
 
   OperationStats stats_;
   FailedWrites failed_writes_;
+  // Not striped by thread, because a table of this size for each thread would take too much memory.
+  std::array<std::array<std::atomic<uint64_t>, kErrorCodeCount>, kOperationCount> errors_{};
 };
 
 extern template class ForwardingFileSystem<StatsFileSystem>;

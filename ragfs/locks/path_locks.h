@@ -17,6 +17,7 @@
 #include <optional>
 #include <span>
 #include <string_view>
+#include <utility>
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/file_system.h"
@@ -25,6 +26,8 @@
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs {
+
+class BorrowedLockStatus;
 
 struct PathLocksConfig {
   // Lifetime of a token without renewal. A token represents a lock in the LockStore, where other processes see it.
@@ -47,6 +50,11 @@ class PathLocks {
   // Selects the rules of a version of OpenViking. Call it before the first lock is taken.
   void follow(const LockProtocol& rules);
   const LockProtocol& rules() const { return rules_; }
+  // Declares that OpenViking's bundled module manages the locks that exclude other processes, so that reports include
+  // them. Call it before another thread uses this object.
+  void set_borrowed(std::shared_ptr<BorrowedLockStatus> status) { borrowed_ = std::move(status); }
+  // Returns nullptr unless set_borrowed() was called.
+  const std::shared_ptr<BorrowedLockStatus>& borrowed() const { return borrowed_; }
 
   // Returns the LockManager, and creates it on first use. That first call waits until the locks that hold() has granted
   // without the LockManager are released. The caller must therefore not own the result of such a hold(), or it would
@@ -105,6 +113,7 @@ class PathLocks {
   const PathLocksConfig config_;
   int64_t started_ns_ = 0;  // the wall clock time of wait_for_orphans(), or 0 if it was not called
   LockProtocol rules_;
+  std::shared_ptr<BorrowedLockStatus> borrowed_;
   PathLockTable queue_;
   LockWaitStats queue_waits_;
   std::atomic<uint64_t> queue_refusals_{0};

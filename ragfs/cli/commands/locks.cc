@@ -1,5 +1,6 @@
 // The `locks` command. It reads the lock files or Redis, and asks the local processes which of those locks they hold.
-// It opens no Instance, which would write to the storage and would need the encryption key.
+// If OpenViking's bundled module manages the locks, the processes report only its counts and its recent conflicts.
+// The command opens no Instance, which would write to the storage and would need the encryption key.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -70,8 +71,38 @@ class LockRows {
   std::map<std::string, std::string> paths_by_sidecar_;  // the name of a sidecar includes a hash of the whole path
 };
 
-Result<void> add_locks_of(const AdminTarget& target, PathView path, Deadline deadline, LockRows& rows) try {
-  RAGFS_ASSIGN_OR_RETURN(const Json reply, target.call("locks", Json::object(), deadline));
+// What one process reports about the locks that OpenViking's bundled module manages.
+struct BorrowedReport {
+  Json json;
+  std::vector<std::string> lines;
+};
+
+// Throws Json::exception if `report` is malformed.
+BorrowedReport borrowed_report(const Console& console, const AdminTarget& target, Json report) {
+  const auto count = [&](const char* name) { return format_count(report.at(name).get<uint64_t>()); };
+  const auto name = [&](const Json& text) { return console.name(text.get<std::string>()); };
+  std::vector<std::string> lines = {fmt::format(
+      "{}: {} held, {} waiting now, {} refused, {} stale removed{}", target.label(), count("active"), count("waiting"),
+      count("refused"), count("stale_removed"), report.contains("server") ? "; in " + name(report.at("server")) : "")};
+  // A request that waits has a conflict at each of its attempts, so equal conflicts share a line.
+  std::vector<std::pair<std::string, size_t>> conflicts;
+  for (const Json& conflict : report.at("conflicts")) {
+    const std::string text = fmt::format("with the {} lock of {} on {}", name(conflict.at("kind")),
+                                         name(conflict.at("owner")), name(conflict.at("lock_path")));
+    const auto known = std::ranges::find(conflicts, text, &std::pair<std::string, size_t>::first);
+    ++(known == conflicts.end() ? conflicts.emplace_back(text, 0) : *known).second;
+  }
+  for (const auto& [text, times] : conflicts) {
+    lines.push_back(fmt::format("  {} {}", format_quantity(times, "past conflict", "past conflicts"), text));
+  }
+  target.add_process_to(report);
+  return {std::move(report), std::move(lines)};
+}
+
+Result<void> add_locks_of(Session& session, const AdminTarget& target, PathView path, LockRows& rows,
+                          std::vector<BorrowedReport>& borrowed) try {
+  RAGFS_ASSIGN_OR_RETURN(const Json reply, target.call("locks", Json::object(), session.context().deadline));
+  if (reply.contains("borrowed")) borrowed.push_back(borrowed_report(session.console(), target, reply.at("borrowed")));
   for (const Json& item : reply.at("locks")) {
     const Result<Path> remote = Path::parse(item.at("path").get<std::string>());
     const std::optional<Path> own = remote ? target.paths.from_remote(*remote) : std::nullopt;
@@ -171,6 +202,25 @@ Result<bool> add_stored_locks(Session& session, const Config& config, PathView p
   return true;
 }
 
+// Names the table or the keys in which OpenViking's bundled module records the holders. Returns "" for lock files.
+std::string describe_borrowed_holders(const PathLockConfig& pathlock) {
+  const std::string& provider = pathlock.provider;
+  if (provider == "filesystem") return "";
+  if (provider == "memory") return "OpenViking keeps its path locks in memory, and does not report their holders";
+  std::string place = "only its own module can list the holders";
+  if (provider == "cache") {
+    place = fmt::format("the holders are in the hashes {{{}}}:ov:pathlock:*:tokens", pathlock.service_name);
+  } else if (provider == "sqlite") {
+    place =
+        "the holders are in the table pathlock_tokens of the file pathlock.sqlite_path, which by default is "
+        "_system/pathlock/pathlock.db in the workspace";
+  } else if (provider == "postgres") {
+    place =
+        "the holders are in the table public.ov_pathlock_tokens of the database that pathlock.postgres_dsn_env names";
+  }
+  return fmt::format("OpenViking keeps its path locks in {}; {}", provider == "cache" ? "Redis" : provider, place);
+}
+
 // Returns which locks the command cannot see, or "".
 std::string describe_unseen_locks(Session& session, const Config& config, size_t processes) {
   const std::string asked = session.in_shell() ? "this shell" : format_quantity(processes, "process", "processes");
@@ -215,6 +265,33 @@ void print_lock_table(Console& console, const LockRows& rows) {
   }
 }
 
+struct LockListing {
+  LockRows rows;
+  std::vector<BorrowedReport> borrowed;
+  bool lacks_holders = false;  // only OpenViking's bundled module knows them, so `rows` is empty
+  std::string note;
+};
+
+void print_lock_listing(Console& console, const Path& path, const std::string& provider, const LockListing& listing) {
+  const LockRows::Rows& rows = listing.rows.rows();
+  if (console.json()) {
+    Json json = json_with_name("path", path.text());
+    json["provider"] = provider;
+    json["note"] = listing.note;
+    // An empty list would say that no lock is held.
+    json["locks"] = listing.lacks_holders ? Json() : Json::array();
+    for (const auto& [key, row] : rows) json["locks"].push_back(lock_json(row));
+    for (const BorrowedReport& report : listing.borrowed) json["borrowed"].push_back(report.json);
+    return console.print_json(std::move(json));
+  }
+  if (rows.empty() && !listing.lacks_holders) console.line("found no lock that affects " + console.name(path.text()));
+  if (!rows.empty()) print_lock_table(console, listing.rows);
+  for (const BorrowedReport& report : listing.borrowed) {
+    for (const std::string& line : report.lines) console.line(line);
+  }
+  if (!listing.note.empty()) console.line(console.styled(Style::dim, listing.note));
+}
+
 }  // namespace
 
 ExitCode run_locks(Session& session, const std::string& raw_path) {
@@ -232,44 +309,44 @@ ExitCode run_locks(Session& session, const std::string& raw_path) {
   }
   // --root does not say where the locks are, and OpenViking's default is lock files.
   if (!session.options().root.empty()) config->pathlock.provider = "filesystem";
-  if (!check_locks_are_visible(config->pathlock)) {
-    return console.report("locks", ErrorCode::not_supported,
-                          fmt::format("OpenViking keeps its path locks in {}; query its table of tokens instead",
-                                      config->pathlock.provider));
-  }
-  const bool is_stored = config->pathlock.provider != "memory";
+  const bool is_in_database = !check_locks_are_visible(config->pathlock);
+  const bool is_in_memory = config->pathlock.provider == "memory";
   const Result<std::vector<AdminTarget>> targets = TargetFinder(session).find();
   if (!targets) return console.report("locks", targets.error());
 
-  LockRows rows;
+  LockListing listing;
   ExitCode code = ExitCode::ok;
   for (const AdminTarget& target : *targets) {
-    const Result<void> added = add_locks_of(target, *path, session.context().deadline, rows);
-    if (!added && is_stored) console.warn("locks", target.labelled(added.error()).message);
-    if (!added && !is_stored) code = first_failure(code, console.report("locks", target.labelled(added.error()), ""));
+    const Result<void> added = add_locks_of(session, target, *path, listing.rows, listing.borrowed);
+    if (added) continue;
+    if (is_in_database || is_in_memory) {
+      code = first_failure(code, console.report("locks", target.labelled(added.error()), ""));
+    } else {
+      console.warn("locks", target.labelled(added.error()).message);
+    }
   }
-  const Result<bool> has_stored = add_stored_locks(session, *config, *path, rows);
-  if (!has_stored) return console.report("locks", has_stored.error());
+  if (is_in_database && listing.borrowed.empty()) {
+    return console.report(
+        "locks", ErrorCode::not_supported,
+        "no running server of this user has reported its locks. " + describe_borrowed_holders(config->pathlock));
+  }
+  listing.lacks_holders = (is_in_database || is_in_memory) && !listing.borrowed.empty() && listing.rows.rows().empty();
+  if (!is_in_database) {
+    const Result<bool> has_stored = add_stored_locks(session, *config, *path, listing.rows);
+    if (!has_stored) return console.report("locks", has_stored.error());
+    if (*has_stored && is_in_memory) {
+      config->pathlock.provider = "filesystem";
+      listing.lacks_holders = false;
+    }
+  }
   // A lock can precede the directory of a new account.
-  if (rows.rows().empty()) {
+  if (listing.rows.rows().empty() && !listing.lacks_holders) {
     const Result<void> known = check_account_of_path(*config, session.context(), *path);
     if (!known) return console.report("locks", known.error());
   }
-  if (*has_stored && !is_stored) config->pathlock.provider = "filesystem";
-
-  const std::string note = describe_unseen_locks(session, *config, targets->size());
-  if (console.json()) {
-    Json json = json_with_name("path", path->text());
-    json["provider"] = config->pathlock.provider;
-    json["note"] = note;
-    json["locks"] = Json::array();
-    for (const auto& [key, row] : rows.rows()) json["locks"].push_back(lock_json(row));
-    console.print_json(std::move(json));
-    return code;
-  }
-  if (rows.rows().empty()) console.line("found no lock that affects " + console.name(path->text()));
-  if (!rows.rows().empty()) print_lock_table(console, rows);
-  if (!note.empty()) console.line(console.styled(Style::dim, note));
+  if (!listing.borrowed.empty()) listing.note = describe_borrowed_holders(config->pathlock);
+  if (listing.note.empty()) listing.note = describe_unseen_locks(session, *config, targets->size());
+  print_lock_listing(console, *path, config->pathlock.provider, listing);
   return code;
 }
 

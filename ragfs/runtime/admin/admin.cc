@@ -10,6 +10,7 @@
 #include "ragfs/base/slack.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/locks/borrowed_lock_status.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/admin/admin_reports.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
@@ -81,13 +82,31 @@ Result<Json> admin_health(const AdminCall& call) {
 
 Result<Json> admin_stats(const AdminCall& call) { return cache_stats_json(call.instance, call.details); }
 
+Json borrowed_locks_json(BorrowedLockStatus& status) {
+  const BorrowedLockFigures figures = status.figures();
+  Json conflicts = Json::array();
+  for (const LockConflict& conflict : figures.conflicts) {
+    conflicts.push_back(
+        {{"lock_path", conflict.lock_path}, {"kind", conflict.tree ? "tree" : "exact"}, {"owner", conflict.owner}});
+  }
+  Json json = {{"active", figures.active},
+               {"waiting", figures.waits.waiting},
+               {"refused", figures.refused},
+               {"stale_removed", figures.stale_removed},
+               {"conflicts", std::move(conflicts)}};
+  if (status.has_server()) json["server"] = status.server();
+  return json;
+}
+
 Result<Json> admin_locks(const AdminCall& call) {
   Json list = Json::array();
   for (const ListedLock& lock : call.instance.locks().list()) {
     list.push_back({{"path", lock.path}, {"tree", lock.tree}, {"owner", lock.owner}, {"held_ms", *lock.held_ms}});
     if (!lock.holders.empty()) list.back()["holders"] = lock.holders;
   }
-  return Json{{"locks", std::move(list)}};
+  Json reply{{"locks", std::move(list)}};
+  if (const auto& borrowed = call.instance.locks().borrowed()) reply["borrowed"] = borrowed_locks_json(*borrowed);
+  return reply;
 }
 
 Result<Json> admin_config(const AdminCall& call) {

@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/build_config.h"
+#include "ragfs/locks/borrowed_lock_status.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/instance.h"
 
@@ -116,8 +117,10 @@ Json s3_json(const Instance& instance) {
 }
 
 Json lock_waits_json(const Instance& instance) {
-  LockWaitTotals totals;
-  uint64_t refused = 0;
+  const std::shared_ptr<BorrowedLockStatus>& borrowed = instance.locks().borrowed();
+  const BorrowedLockFigures lent = borrowed == nullptr ? BorrowedLockFigures() : borrowed->figures();
+  LockWaitTotals totals = lent.waits;
+  uint64_t refused = lent.refused;
   for (const std::shared_ptr<PathLocks>& locks : instance.all_locks()) {
     const LockWaitTotals waits = locks->waits();
     totals.waits += waits.waits;

@@ -1,5 +1,6 @@
 // The statistics of an Instance as JSON: the results of the operations "status" and "cache/stats" (admin.h).
-// Thread-safety: the functions may be called from any thread, and do not block.
+// Thread-safety: the functions may be called from any thread, and do no I/O. With borrowed locks, status_json() may
+// wait briefly for BorrowedLockStatus::figures().
 #pragma once
 
 #include <cstdint>

@@ -11,6 +11,8 @@
 
 #include "ragfs/base/slack.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/borrowed_lock_status.h"
+#include "ragfs/locks/path_locks.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/health/health_probe.h"
 #include "ragfs/runtime/health/health_rules.h"
@@ -55,6 +57,14 @@ uint64_t failed_calls(const Instance& instance, const std::string& path) {
     total += stats.errors(code);
   }
   return total;
+}
+
+// Returns an empty function unless a server or a database holds the path locks.
+HealthCheck lock_server_check(const Instance& instance) {
+  if (instance.lock_server() != nullptr) return redis_check(instance.lock_server());
+  const std::shared_ptr<BorrowedLockStatus>& borrowed = instance.locks().borrowed();
+  if (borrowed == nullptr || !borrowed->has_server()) return {};
+  return [borrowed](Deadline deadline) { return borrowed->check(deadline); };
 }
 
 OutageStatus outage_of(const std::weak_ptr<Backend>& mounted) {
@@ -286,9 +296,9 @@ HealthMonitor::Targets HealthMonitor::update_targets() {
     current.push_back(std::make_shared<Target>(kProviderTarget, instance_.cache()->health_check(),
                                                with_slack(kProviderProbeTimeoutMs)));
   }
-  if (instance_.lock_server() != nullptr && !keep(kLockServerTarget, 0)) {
-    current.push_back(std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()),
-                                               with_slack(kLockServerProbeTimeoutMs)));
+  if (HealthCheck check = lock_server_check(instance_); check && !keep(kLockServerTarget, 0)) {
+    current.push_back(
+        std::make_shared<Target>(kLockServerTarget, std::move(check), with_slack(kLockServerProbeTimeoutMs)));
   }
   const ForkSafeLock lock(mutex_);
   if (targets_ == previous) targets_ = current;  // otherwise another thread has just updated them
@@ -328,7 +338,9 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   }
   report.components.insert(report.components.end(), backups.begin(), backups.end());
   if (has_provider) report.components.push_back(provider);
-  if (instance_.lock_server() != nullptr) {
+  if (const auto& borrowed = instance_.locks().borrowed(); borrowed != nullptr && borrowed->has_server()) {
+    report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0, cache), borrowed->provider()));
+  } else if (instance_.lock_server() != nullptr) {
     report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0, cache)));
   }
   if (has_provider) {

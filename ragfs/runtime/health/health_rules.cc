@@ -120,11 +120,14 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
   return health;
 }
 
-ComponentHealth lock_server_health(const std::optional<Error>& failure) {
-  ComponentHealth health{.kind = ComponentKind::provider, .name = "pathlock", .type = "redis"};
+ComponentHealth lock_server_health(const std::optional<Error>& failure, const std::string& provider) {
+  constexpr std::string_view kDatabaseHint =
+      "check that OpenViking can open the database of storage.agfs.pathlock, and that no other session blocks it";
+  const bool is_redis = provider == "cache";
+  ComponentHealth health{.kind = ComponentKind::provider, .name = "pathlock", .type = is_redis ? "redis" : provider};
   if (!failure) return health;
   return state_setter(health)(HealthState::down, "the server of the path locks is failing, so mutations fail",
-                              failure->text(), std::string(kRedisFailureHint));
+                              failure->text(), std::string(is_redis ? kRedisFailureHint : kDatabaseHint));
 }
 
 ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider) {

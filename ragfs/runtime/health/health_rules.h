@@ -35,8 +35,8 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
 // `cache` must be configured.
 ComponentHealth provider_health(const CacheConfig& config, const CacheReport& cache,
                                 const std::optional<Error>& failure);
-// The Redis server that holds the path locks.
-ComponentHealth lock_server_health(const std::optional<Error>& failure);
+// The Redis server or the database that holds the path locks. `provider` is the setting pathlock.provider.
+ComponentHealth lock_server_health(const std::optional<Error>& failure, const std::string& provider = "cache");
 ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider);
 ComponentHealth backup_health(const BackupStatus& backup);
 
