@@ -12,10 +12,12 @@ from ._lender import Mount
 from ._services import Services
 
 # For each listing: how many arguments after the path the lender takes by position, and the names of the others.
+# Those are passed only if they differ from their defaults, because a later lender may lack some of them.
 _KEYWORD_ONLY = {
     "ls": (1, ("offset", "limit", "sort_by", "sort_order")),
     "tree_directory": (4, ("offset", "sort_by", "sort_order", "directories_only")),
 }
+_DEFAULTS = {"offset": 0, "directories_only": False}  # the others are None
 
 
 def _sync(path: str) -> None:
@@ -75,7 +77,8 @@ class BorrowedQueues:
             if name.startswith("_try_"):
                 return None
             count, keywords = _KEYWORD_ONLY.get(name, (len(args), ()))
-            kwargs.update(zip(keywords, args[count:]))
+            given = zip(keywords, args[count:])
+            kwargs.update((key, value) for key, value in given if value != _DEFAULTS.get(key))
             return self._services.client().call(name, path, *args[:count], **kwargs)
 
         return routed

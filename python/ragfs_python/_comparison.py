@@ -1,10 +1,12 @@
 """Finds what the lender of an untested OpenViking has that this package does not know.
 
-It compares the signatures, and the results and stored bytes of a few calls in a temporary directory. A change of
-meaning without a new name, key or format stays invisible; only OpenViking's own tests find that.
+It compares the signatures, and the results and stored bytes of a few calls in a temporary directory. Those calls
+include all that this package makes on its own initiative, so a missing method is found too. A new key of `ctx`, and a
+change of meaning without a new name, key or format, stay invisible; only OpenViking's own tests find those.
 Thread safety: the functions keep no state.
 """
 
+import contextlib
 import inspect
 import re
 import tempfile
@@ -13,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from . import _formats, _host
 from ._borrowed_reads import READS
 from ._lender import LenderClient
 
@@ -38,6 +41,16 @@ RESULT_KEYS = {
         *("holder_id", "handle_mode", "covered_paths", "covered_paths.path", "covered_paths.kind"),
     },
 }
+# The keys that our wrappers of borrowed reads and locks need.
+_USED_KEYS = {
+    "ls": {"name"},
+    "tree_directory": {"path"},
+    "glob_directory": {"entries.path"},
+    "grep": {"matches.file"},
+    "pathlock_acquire_batch": {"lease_ref", "ownership_ref", "lock_paths"},
+    "pathlock_to_handoff": {"covered_paths.path", "covered_paths.kind"},
+}
+_OPTIONAL = {"mv", "copy_within_mount", "rm", "ls", "glob_directory", "grep"}  # we call these only if our caller does
 _SECTIONS = {"service_name", "cache", "pathlock", "coordination", "log", "encryption", "git"}
 _ENCRYPTION_SETTINGS = {"root_key", "provider_type"}
 _LOCK_SETTINGS = {"provider", "lock_expire_secs", "lock_timeout_secs", "instance", "sqlite_path", "postgres_dsn_env"}
@@ -51,11 +64,11 @@ _MOUNT_SETTINGS = {
     },
     "memfs": set(),
 }
+_MARKER_MODES = (None, "none", "empty", "nonempty")
 _NAMES_A_FILE = re.compile(r"(?<![a-z])(ctx|path|uri|dir|file|mount|args|kwargs)")
-_CONTENT = b"one\ntwo\nthree\n"
+_KEY = bytes(range(32))
 _OLD_TOKEN = re.compile(r"[^:|]+:\d+:E")
 _NEW_TOKEN = re.compile(r"v2\|[^:|]+\|[^:|]+:E:\d+")
-_ENCRYPTED_START = b"OVE1\x01"
 
 
 @dataclass
@@ -66,6 +79,9 @@ class Differences:
     locks: list[str] = field(default_factory=list)
     reads: list[str] = field(default_factory=list)
     storage: list[str] = field(default_factory=list)  # may change files or their format
+    # Why the lender's locks or reads cannot be borrowed. That matters only if they must be.
+    lock_gaps: list[str] = field(default_factory=list)
+    read_gaps: list[str] = field(default_factory=list)
     has_new_tokens: bool = False  # its lock files name holders
 
     def of_method(self, name: str) -> list[str]:
@@ -88,7 +104,9 @@ def compare(ours: type, theirs: type) -> Differences:
             (found.services if is_service and kind is found.storage else kind).append(name)
         elif unknown := _unknown_parameters(getattr(ours, name), method):
             found.of_method(name).append(f"{name}({unknown})")
-    _compare_results(found)
+    if not found.storage:  # RAGFS falls back anyway, and a failure of the calls would hide the reason
+        with tempfile.TemporaryDirectory(prefix="ragfs-") as folder:
+            _compare_behaviour(found, Path(folder))
     return found
 
 
@@ -118,55 +136,88 @@ def keys_of(result: Any, prefix: str = "") -> set[str]:
     return {key for name, value in result.items() for key in (prefix + name, *keys_of(value, f"{prefix}{name}."))}
 
 
-def sample_calls(call: Callable[..., Any]) -> Iterator[tuple[str, Any]]:
-    """Makes each call of RESULT_KEYS on an empty /local. The lock is held while its two results are yielded."""
-    ctx = {"account_id": "a"}
-    yield "mkdir", call("mkdir", "/local/a", ctx=ctx)
-    yield "write", call("write", "/local/a/new", _CONTENT, ctx=ctx)
-    yield "mv", call("mv", "/local/a/new", "/local/a/f", ctx=ctx)
-    yield "copy_within_mount", call("copy_within_mount", "/local/a/f", "/local/a/copy", ctx=ctx)
-    yield "rm", call("rm", "/local/a/copy", ctx=ctx)
-    yield from ((name, call(name, "/local/a/f", ctx=ctx)) for name in ("read", "stat"))
-    yield from ((name, call(name, "/local/a", ctx=ctx)) for name in ("ls", "tree_directory"))
-    yield "glob_directory", call("glob_directory", "/local/a", "*", ctx=ctx)
-    yield "grep", call("grep", "/local/a", "two", recursive=True, before_context=1, after_context=1, ctx=ctx)
-    lease = call("pathlock_acquire_batch", ctx, [{"path": "/local/a/f", "kind": "exact"}])
+def file_calls(call: Callable[..., Any], can_call: Callable[[str], bool]) -> Iterator[tuple[str, Any]]:
+    """Makes the file calls of RESULT_KEYS in the new account /local/b. Skips those that we can do without."""
+    calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = [
+        ("mkdir", ("/local/b",), {}),
+        *(("write", (f"/local/b/{name}", b"one\ntwo\nthree\n"), {}) for name in ("f", "old", "unwanted")),
+        ("mv", ("/local/b/old", "/local/b/new"), {}),
+        ("copy_within_mount", ("/local/b/f", "/local/b/copy"), {}),
+        ("rm", ("/local/b/unwanted",), {}),
+        *((name, ("/local/b/f",), {}) for name in ("read", "stat")),
+        *((name, ("/local/b",), {}) for name in ("ls", "tree_directory")),
+        ("glob_directory", ("/local/b", "*"), {}),
+        ("grep", ("/local/b", "two"), {"recursive": True, "before_context": 1, "after_context": 1}),
+    ]
+    for name, args, kwargs in calls:
+        if name not in _OPTIONAL or can_call(name):
+            yield name, call(name, *args, **kwargs, ctx={"account_id": "b"})
+
+
+def lock_calls(call: Callable[..., Any]) -> Iterator[tuple[str, Any]]:
+    """Makes the calls on which borrowed locks rely, in the same forms. The lock is held while results are yielded."""
+    lease = call("pathlock_acquire_batch", {"account_id": "b"}, [{"path": "/local/b/f", "kind": "exact"}], 0.0)
     yield "pathlock_acquire_batch", lease
-    yield "pathlock_to_handoff", call("pathlock_to_handoff", ctx, lease)
-    call("pathlock_release", ctx, lease)
+    yield "pathlock_to_handoff", call("pathlock_to_handoff", None, lease)
+    if (status := call("pathlock_refresh", None, lease)) != "refreshed":
+        raise ValueError(f"pathlock_refresh returned {status!r}")
+    call("pathlock_observe", None)
+    call("pathlock_release", None, lease)
 
 
-def _compare_results(found: Differences) -> None:
-    with tempfile.TemporaryDirectory(prefix="ragfs-") as plain, tempfile.TemporaryDirectory(prefix="ragfs-") as sealed:
-        client = _client_on(plain)
-        for name, result in sample_calls(client.call):
-            if unknown := sorted(keys_of(result) - RESULT_KEYS[name]):
-                found.of_method(name).append(f"{', '.join(unknown)} in the result of {name}")
-            if name == "pathlock_acquire_batch":
-                _compare_tokens(Path(plain, "a"), found)
-        client.close()
-        if _files_in(plain) != {"a/f": _CONTENT}:
-            found.storage.append("the layout of files on a disk")
-        client = _client_on(sealed, encryption={"root_key": bytes(32), "provider_type": 1})
-        client.call("write", "/local/a/f", _CONTENT, ctx={"account_id": "a"})
-        client.close()
-        if not _files_in(sealed).get("a/f", b"").startswith(_ENCRYPTED_START):
-            found.storage.append("the format of encrypted files")
+def _compare_behaviour(found: Differences, folder: Path) -> None:
+    plain, sealed, base_dir = folder / "plain", folder / "sealed", folder / "snapshots"
+    snapshot = {"log": {"provider": "none"}, "gc": {"enabled": False}}
+    git = {"enabled": True, "backend": "local", "local": {"base_dir": str(base_dir)}, "snapshot": snapshot}
+    with _client_on(plain, pathlock={"provider": "filesystem"}, git=git) as client:
+        found.storage += _formats.changed_files(client, plain, b"")
+        if not found.storage:
+            with contextlib.closing(LenderClient({"service_name": "ragfs", "git": git})) as history:
+                found.storage += _formats.changed_snapshots(client, history, base_dir)
+        if not _reports_missing_mount(client):
+            found.storage.append("the error of a write outside the mounts")
+        for name, result in file_calls(client.call, client.can_call):
+            _compare_keys(found, name, result)
+        _compare_locks(found, client, plain / "b")
+    encryption = {"root_key": _KEY, "provider_type": 1}
+    with _client_on(sealed, pathlock={"provider": "memory"}, encryption=encryption) as client:
+        found.storage += _formats.changed_files(client, sealed, _KEY)
 
 
-def _client_on(folder: str, **sections: Any) -> LenderClient:
-    client = LenderClient({"service_name": "ragfs", "pathlock": {"provider": "filesystem"}, **sections})
-    client.call("mount", "localfs", "/local", {"local_dir": folder})
-    return client
+@contextlib.contextmanager
+def _client_on(folder: Path, **sections: Any) -> Iterator[LenderClient]:
+    folder.mkdir()
+    with contextlib.closing(LenderClient({"service_name": "ragfs", **sections})) as client:
+        client.call("mount", "localfs", "/local", {"local_dir": str(folder)})
+        yield client
 
 
-def _files_in(folder: str) -> dict[str, bytes]:
-    files = (file for file in Path(folder).rglob("*") if file.is_file() and file.name != "backend_meta.json")
-    return {str(file.relative_to(folder)): file.read_bytes() for file in files}
+def _reports_missing_mount(client: LenderClient) -> bool:
+    """This error is the only sign that the lender's write hooks have accepted a write (_services.py)."""
+    try:
+        client.call("write", "/unmounted/f", b"", ctx={"disable_auto_pathlock": "true"})
+    except Exception as error:
+        return _host.is_error(error, "AGFSMountPointNotFoundError")
+    return False
 
 
-def _compare_tokens(folder: Path, found: Differences) -> None:
-    token = "\n".join(file.read_text(errors="replace").strip() for file in folder.glob(".exact.ovlock.f.*"))
+def _compare_keys(found: Differences, name: str, result: Any) -> None:
+    keys = keys_of(result)
+    if unknown := sorted(keys - RESULT_KEYS[name]):
+        found.of_method(name).append(f"{', '.join(unknown)} in the result of {name}")
+    if missing := sorted(_USED_KEYS.get(name, set()) - keys):
+        gaps = found.read_gaps if name in READS else found.lock_gaps
+        gaps.append(f"the result of {name} has no {', '.join(missing)}")
+
+
+def _compare_locks(found: Differences, client: LenderClient, folder: Path) -> None:
+    token = ""
+    try:
+        for name, result in lock_calls(client.call):
+            _compare_keys(found, name, result)
+            token = "\n".join(file.read_text(errors="replace").strip() for file in folder.glob(".exact.ovlock.f.*"))
+    except Exception as error:
+        found.lock_gaps.append(str(error))
     found.has_new_tokens = bool(_NEW_TOKEN.fullmatch(token))
     if not found.has_new_tokens and not _OLD_TOKEN.fullmatch(token):
         found.locks.append("the format of lock files")
@@ -175,6 +226,9 @@ def _compare_tokens(folder: Path, found: Differences) -> None:
 def unknown_sections(config: Mapping[str, Any]) -> list[str]:
     """What the constructor gets that may change files or their format."""
     unknown = [f"encryption.{key}" for key in config.get("encryption") or () if key not in _ENCRYPTION_SETTINGS]
+    if (git := config.get("git") or {}).get("enabled"):
+        unknown += [f"git.local.{key}" for key in git.get("local") or () if key != "base_dir"]
+        unknown += [] if git.get("backend") in (None, "local", "s3") else [f"git.backend={git['backend']}"]
     return [f"the setting {name}" for name in (*sorted(set(config) - _SECTIONS), *unknown)]
 
 
@@ -187,4 +241,7 @@ def unknown_mount_settings(fstype: str, parameters: Mapping[str, Any]) -> list[s
     if fstype not in _MOUNT_SETTINGS:
         return [f"the backend {fstype}"]
     known = _MOUNT_SETTINGS[fstype] | _BACKUP_SETTINGS
-    return [f"the setting {key} of {fstype}" for key, value in parameters.items() if key not in known and value]
+    unknown = [key for key, value in parameters.items() if key not in known and value]
+    if (mode := parameters.get("directory_marker_mode")) not in _MARKER_MODES:
+        unknown.append(f"directory_marker_mode={mode}")
+    return [f"the setting {key} of {fstype}" for key in unknown]

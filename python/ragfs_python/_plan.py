@@ -6,15 +6,13 @@ Thread safety: concurrent first calls may each run the comparison.
 
 import functools
 import os
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from . import _comparison, _extension, _host, _lender
+from . import _comparison, _extension, _host, _lender, _redis_settings
 from ._comparison import Differences
 from ._host import Release
 from ._lender import Arguments
-from ._ov_conf import read_ov_conf
 
 # These versions are not compared at the start. CONTRIBUTING.md says how to add one.
 TESTED_VERSIONS = ("0.5.1", "0.5.1.1", "0.5.2", "0.5.6", "0.6.0")
@@ -30,7 +28,8 @@ class UnsupportedError(Exception):
 
 @dataclass(frozen=True)
 class Plan:
-    release: Release = ()  # whose rules our locks follow; empty without OpenViking
+    release: Release = ()  # OpenViking's version; empty without OpenViking
+    lock_rules: Release = ()  # the release whose rules our locks follow
     is_untested: bool = False
     borrows_queues: bool = False
     borrows_locks: bool = False
@@ -38,6 +37,13 @@ class Plan:
     runs_hooks: bool = False
     lock_provider: str = "filesystem"
     unknown: tuple[str, ...] = ()  # the changes that cost speed
+    unknown_if_remote: tuple[str, ...] = ()  # the changes that rule out a mount of remote storage
+
+    def known_part(self, config: dict[str, Any] | None) -> dict[str, Any] | None:
+        """`config` without the unknown settings that only concern the lender, which the extension would reject."""
+        if not self.is_untested or not config or not isinstance(config.get("cache"), dict):
+            return config
+        return {**config, "cache": _redis_settings.without_unknown_settings(config["cache"])}
 
     def line(self) -> str:
         """What is borrowed, and what that costs."""
@@ -68,16 +74,6 @@ def _borrows_provider(provider: str, release: Release) -> bool:
     return bool(release)
 
 
-def _lock_section(arguments: Arguments) -> Mapping[str, Any]:
-    section = (arguments.config or {}).get("pathlock")
-    if section is None and arguments.config_path:
-        try:
-            section = read_ov_conf(arguments.config_path)["storage"]["agfs"]["pathlock"]
-        except (OSError, ValueError, KeyError, TypeError):
-            section = None  # the extension reports a file that it cannot read
-    return section if isinstance(section, dict) else {}
-
-
 @functools.cache
 def _differences(client_class: type) -> Differences:
     try:
@@ -88,7 +84,7 @@ def _differences(client_class: type) -> Differences:
 
 def make_plan(client_class: type, arguments: Arguments, is_for_openviking: bool) -> Plan:
     """Errors: UnsupportedError."""
-    locks = _lock_section(arguments)
+    locks = arguments.lock_settings()
     provider = str(locks.get("provider", "filesystem"))
     forced = os.environ.get("RAGFS_TEST_BORROW", "").split(",")
     release: Release = ()
@@ -97,8 +93,9 @@ def make_plan(client_class: type, arguments: Arguments, is_for_openviking: bool)
         release, found, is_untested = _inspect_host(client_class, arguments)
     changed_locks = [*found.locks, *(_comparison.unknown_lock_settings(locks) if is_untested else ())]
     is_newer = release[:3] > _LAST_OWN
-    return Plan(
-        release=_lock_rules(release, found, is_untested),
+    plan = Plan(
+        release=release,
+        lock_rules=_lock_rules(release, found, is_untested),
         is_untested=is_untested,
         borrows_queues=is_newer or "queues" in forced,
         borrows_locks=bool(changed_locks) or _borrows_provider(provider, release) or "locks" in forced,
@@ -106,7 +103,15 @@ def make_plan(client_class: type, arguments: Arguments, is_for_openviking: bool)
         runs_hooks=is_newer or "hooks" in forced,
         lock_provider=provider,
         unknown=(*found.reads, *changed_locks),
+        unknown_if_remote=(*_redis_settings.unknown_settings(arguments, has_remote_storage=True),)
+        if is_untested
+        else (),
     )
+    if plan.borrows_locks and found.lock_gaps:
+        raise UnsupportedError(f"it cannot borrow the path locks ({named(found.lock_gaps)})")
+    if plan.borrows_reads and found.read_gaps:
+        raise UnsupportedError(f"it cannot borrow the reads ({named(found.read_gaps)})")
+    return plan
 
 
 def _inspect_host(client_class: type, arguments: Arguments) -> tuple[Release, Differences, bool]:
@@ -119,7 +124,9 @@ def _inspect_host(client_class: type, arguments: Arguments) -> tuple[Release, Di
     if () < release < _OLDEST:
         raise UnsupportedError("that version is too old")
     found = _differences(client_class)
-    if unknown := [*found.storage, *_comparison.unknown_sections(arguments.config or {})]:
+    unknown = [*found.storage, *_comparison.unknown_sections(arguments.config or {})]
+    unknown += _redis_settings.unknown_settings(arguments, has_remote_storage=False)
+    if unknown:
         raise UnsupportedError(f"it does not know {named(unknown)}")
     return release or _NEWEST, found, True
 
@@ -134,5 +141,7 @@ def _lock_rules(release: Release, found: Differences, is_untested: bool) -> Rele
 def check_mount(plan: Plan, mount: _lender.Mount) -> None:
     """For a mount that OpenViking makes. Errors: UnsupportedError."""
     if plan.is_untested and mount.is_storage:
-        if unknown := _comparison.unknown_mount_settings(mount.fstype, mount.parameters):
+        unknown = _comparison.unknown_mount_settings(mount.fstype, mount.parameters)
+        unknown += plan.unknown_if_remote if mount.fstype == "s3fs" else ()
+        if unknown:
             raise UnsupportedError(f"it does not know {named(unknown)}")

@@ -7,6 +7,7 @@ import importlib
 import os
 import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from . import _extension, _host, _lender, _plan
@@ -58,11 +59,15 @@ def refuse(reason: _plan.UnsupportedError, config_path: str | None) -> Refusal:
 
 def _future_settings() -> tuple[dict[str, Any], list[Mount]]:
     """The sections and mounts that the server will pass. Its own function for the sections would create a root key."""
-    settings = (read_ov_conf(None).get("storage") or {}).get("agfs") or {}
+    conf = read_ov_conf(None)
+    settings = (conf.get("storage") or {}).get("agfs") or {}
     utilities = importlib.import_module("openviking.utils.agfs_utils")
     config_class = importlib.import_module("openviking_cli.utils.config.agfs_config").AGFSConfig
     agfs = config_class(**settings)
-    sections = utilities.RagfsBindingConfig(agfs=config_class()).to_binding_dict()
+    # For locks in SQLite, to_binding_dict() would create a directory.
+    without_sqlite = config_class(**{**settings, "pathlock": {}}) if agfs.pathlock.provider == "sqlite" else agfs
+    cache = SimpleNamespace(**{"params": {}, **conf["cache"]}) if conf.get("cache") else None
+    sections = utilities.RagfsBindingConfig(agfs=without_sqlite, cache=cache).to_binding_dict()
     sections["pathlock"] = agfs.pathlock.model_dump(mode="json", exclude_none=True)
     plugins = utilities._generate_plugin_config(agfs, Path(tempfile.gettempdir()))
     return sections, [Mount(name, plugin["path"], plugin["config"]) for name, plugin in plugins.items()]

@@ -224,10 +224,14 @@ def result_keys():
     """The comparison's table holds exactly the keys of our results, and the installed lender has no others."""
     client = ragfs_python._native.Client(config={"service_name": "s"}, openviking_release=(0, 6, 0))
     client.mount("localfs", "/local", {"local_dir": str(ROOT)})
-    for name, result in _comparison.sample_calls(lambda name, *args, **named: getattr(client, name)(*args, **named)):
-        assert _comparison.keys_of(result) == _comparison.RESULT_KEYS[name], (name, result)
+
+    def call(name, *arguments, **keywords):
+        return getattr(client, name)(*arguments, **keywords)
+
+    results = dict([*_comparison.file_calls(call, lambda _: True), *_comparison.lock_calls(call)])
+    assert {name: _comparison.keys_of(result) for name, result in results.items()} == _comparison.RESULT_KEYS
     found = _comparison.compare(ragfs_python.RAGFSBindingClient, ragfs_python._lender.load().RAGFSBindingClient)
-    assert found.locks == found.reads == found.storage == [], found
+    assert found.locks == found.reads == found.storage == found.lock_gaps == found.read_gaps == [], found
 
 
 def grant():

@@ -27,6 +27,11 @@ def _generate_plugin_config(*args, **kwargs):
     plugins["localfs"]["config"]["compression"] = "zstd"
     return plugins
 """
+# Makes OpenViking pass one more setting for its Redis.
+NEW_REDIS_SETTING = """
+class RedisCacheConfig(RedisCacheConfig):
+    tls_server_name: str = "cache.internal"
+"""
 
 
 def install(folder, package):
@@ -57,6 +62,8 @@ def future_release(folder, change):
     append(package / "openviking" / "pyagfs/__init__.py", override)
     if change == "mount_setting":
         append(package / "openviking" / "utils/agfs_utils.py", NEW_MOUNT_SETTING)
+    if change == "redis_setting":
+        append(package / "openviking_cli" / "utils/config/agfs_config.py", NEW_REDIS_SETTING)
     installation = install(folder, package)
     stub_imports(installation)
     return installation
@@ -219,8 +226,10 @@ def test_changed_reads_stop_if_only_we_have_the_key(tmp_path):
     [
         ("write_argument", "write(if_match)"),
         ("mount_setting", "the setting compression of localfs"),
+        full("compressed_envelope", "the format of encrypted files"),
+        full("object_format", "the format of snapshots"),
         full("file_method", "truncate"),
-        full("file_format", "the layout of files"),
+        full("file_format", "the format of files on a disk"),
     ],
 )
 def test_any_other_change_falls_back(tmp_path, change, reason):
@@ -228,6 +237,16 @@ def test_any_other_change_falls_back(tmp_path, change, reason):
     if change != "file_format":  # it could not read the file back
         assert_falls_back(installation, reason)
     assert assert_stops(installation, reason, "RAGFS_CONFIG", RAGFS_CONFIG=config_file(EMBEDDED)).startswith(REMEDY)
+
+
+def test_new_redis_setting_matters_only_if_we_use_that_redis(tmp_path, redis):
+    installation = future_release(tmp_path, "redis_setting")
+    cache = {"provider": "redis", "params": {"endpoints": [redis.url]}}
+    installation.configure({"queuefs": {"backend": "cache"}}, cache=cache)
+    output = serve(installation)
+    assert "found zero" in output and OUR_LINE in output and REMEDY not in output, output
+    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache)
+    assert_falls_back(installation, "the setting tls_server_name of the cache default")
 
 
 def test_unfit_release_does_not_start_with_backups_or_replicas(tmp_path):
