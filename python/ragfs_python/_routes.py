@@ -43,6 +43,7 @@ class Routes:
                 self._own_config(arguments),
                 arguments.git_config_path,
                 openviking_release=plan.release,
+                lock_rules=plan.lock_rules,
                 borrows_locks=plan.borrows_locks,
             )
         self.snapshots = Snapshots(arguments, self.mounts, self.native._settings())
@@ -74,7 +75,7 @@ class Routes:
 
     def _own_config(self, arguments: Arguments) -> dict[str, Any] | None:
         """The lender checks the settings of borrowed locks, so the extension gets only those that it uses."""
-        config = arguments.config
+        config = self.plan.known_part(arguments.config)
         if not self.plan.borrows_locks or not config or not isinstance(config.get("pathlock"), dict):
             return config
         return {**config, "pathlock": {k: v for k, v in config["pathlock"].items() if k in _OWN_LOCK_SETTINGS}}
