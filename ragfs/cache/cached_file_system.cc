@@ -117,6 +117,15 @@ void CachedFileSystem::discard(PathView file) {
   if (intent) (void)coordinator().commit(*std::move(intent), /*discovered=*/{}, /*may_land_for_ms=*/0, kTimeoutMs);
 }
 
+LockMark CachedFileSystem::require_revalidation_of_contents(PathView subtree) {
+  MutationPlan plan(identity(), traits());
+  plan.affect_subtree(subtree);
+  plan.declare_no_removal();
+  std::optional<LockMark> mark;
+  directories_.keep_ancestors(subtree, [&] { mark.emplace(identity().coordinator, plan.log_objects()); });
+  return *std::move(mark);
+}
+
 void CachedFileSystem::warm_in_background() {
   if (prefetcher_) prefetcher_->warm(mount_.identity()->hot.top(PathView(), CacheWarmer::kMaxKeys));
 }

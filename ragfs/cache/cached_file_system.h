@@ -24,6 +24,7 @@
 #include "ragfs/cache/scan/outside_changes.h"
 #include "ragfs/cache/scan/verifier.h"
 #include "ragfs/cache/write/write_path.h"
+#include "ragfs/coordination/lock_mark.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs {
@@ -181,9 +182,10 @@ class CachedFileSystem final : public FileSystem {
   void discard(PathView file);
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void require_revalidation(PathView subtree) { outside_changes_.require_revalidation(subtree); }
-  void require_revalidation_of_contents(PathView subtree) {
-    directories_.keep_ancestors(subtree, [&] { outside_changes_.require_revalidation_of_contents(subtree); });
-  }
+  // Like require_revalidation(), for the holder of a lock of `subtree`, who ends the mark with that lock. It assumes
+  // that the directories above `subtree` still exist. In an object store, the listings above the parent of `subtree`
+  // can then be used again without a request (listing_recheck.h).
+  LockMark require_revalidation_of_contents(PathView subtree);
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {}) {
     return verifier_.verify(ctx, path, report, after);

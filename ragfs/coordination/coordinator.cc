@@ -149,8 +149,19 @@ void Coordinator::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
 }
 
 void Coordinator::require_revalidation(std::span<const ObjectId> objects) {
-  parts_->follower.require_revalidation(objects, LeaseRenewer::kMarkRingTimeoutMs);
+  parts_->follower.require_revalidation(objects, MarkScope::objects, LeaseRenewer::kMarkRingTimeoutMs);
   parts_->follower.report_change();
+}
+
+uint64_t Coordinator::begin_lock_mark(std::span<const ObjectId> objects) {
+  const uint64_t id =
+      parts_->follower.require_revalidation(objects, MarkScope::locked_objects, LeaseRenewer::kMarkRingTimeoutMs);
+  parts_->follower.report_change();
+  return id;
+}
+
+void Coordinator::end_lock_mark(uint64_t id, KeptEntries kept) {
+  if (!parts_->abandoned) parts_->follower.end_lock_mark(id, kept);
 }
 
 Deadline Coordinator::upgrade_period_end() const noexcept { return parts_->follower.unwatched_until(); }

@@ -181,6 +181,9 @@ class Coordinator {
   // its older cache entries of these objects. If the append fails, is_current() is false until the floor has been
   // raised.
   void require_revalidation(std::span<const ObjectId> objects);
+  // These two methods implement LockMark. The first is like require_revalidation(), and returns the ID for the second.
+  uint64_t begin_lock_mark(std::span<const ObjectId> objects);
+  void end_lock_mark(uint64_t id, KeptEntries kept);
   // Makes this node revalidate every hit for as long as `reason`, a message for the operator, is not empty. Callers set
   // a reason while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss changes.
   // A call with an empty `reason` ends that mode and raises the floor.
@@ -190,8 +193,8 @@ class Coordinator {
   bool is_in_upgrade_period() const noexcept { return !upgrade_period_end().is_never(); }
   Deadline upgrade_period_end() const noexcept;  // never() outside such a period
   CoordinationStatus status() const;
-  // Call this in a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may
-  // be called. The destructor then frees nothing.
+  // Call this in a child of fork(). Afterwards, is_current() and make_current() return false, end_lock_mark() does
+  // nothing, and no other method may be called. The destructor then frees nothing.
   void abandon_in_child() noexcept;
 
  private:

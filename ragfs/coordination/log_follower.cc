@@ -359,7 +359,8 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
     required = floors_required_;
     if (outside_change_request_ > floors_raised_) objects.push_back(kOutsideChangeObject);
   }
-  if (!append_mark(session, std::move(objects), true, ring_timeout_ms, deadline)) return false;
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = std::move(objects)};
+  if (!append_mark(session, mark, MarkScope::everything, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
   // Count this rise of the floor, unless its cause is an outside change. apply() has already counted that kind when it
   // saw the mark.
@@ -369,27 +370,34 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
   return true;
 }
 
-void LogFollower::require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
-  if (!options_.caches || objects.empty()) return;
+uint64_t LogFollower::require_revalidation(std::span<const ObjectId> objects, MarkScope scope,
+                                           int64_t ring_timeout_ms) {
+  if (!options_.caches || objects.empty()) return 0;
   const std::shared_ptr<LogSession> used = session();
   // Normally, a mark that names `objects` makes this process revalidate only their cache entries. Ask for a new floor
   // instead, which affects all entries, if there is no log or the objects do not fit into one mark. Also do so while
   // every hit is revalidated anyway: one later rise of the floor then replaces many marks, and the caller need not wait
   // for a failing log.
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
-    return require_new_floor(FloorCause::mark_skipped);
+    require_new_floor(FloorCause::mark_skipped);
+    return 0;
   }
-  if (!append_mark(*used, {objects.begin(), objects.end()}, false, ring_timeout_ms, Deadline::never())) {
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = {objects.begin(), objects.end()}};
+  if (!append_mark(*used, mark, scope, ring_timeout_ms, Deadline::never()))
     require_new_floor(FloorCause::append_failed);
-  }
+  return mark.id;  // Even after an error, another thread's poll may have brought the mark into the view.
 }
 
-bool LogFollower::append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor,
-                              int64_t ring_timeout_ms, Deadline deadline) {
-  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = std::move(objects)};
+void LogFollower::end_lock_mark(uint64_t id, KeptEntries kept) {
+  const MutexLock lock(mutex_);
+  view_.end_lock_mark(id, kept);
+}
+
+bool LogFollower::append_mark(const LogSession& session, const LogEntry& mark, MarkScope scope, int64_t ring_timeout_ms,
+                              Deadline deadline) {
   {
     const MutexLock lock(mutex_);
-    view_.expect_mark(mark.id, raises_floor);
+    view_.expect_mark(mark.id, scope);
   }
   const bool appended = exchange(session, &mark, ring_timeout_ms, deadline).has_value();
   const MutexLock lock(mutex_);

@@ -137,7 +137,9 @@ class LogFollower {
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
-  void require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
+  // Appends a mark for `objects`, or requests a new floor if that fails. Returns the ID for end_lock_mark(), or 0.
+  uint64_t require_revalidation(std::span<const ObjectId> objects, MarkScope scope, int64_t ring_timeout_ms);
+  void end_lock_mark(uint64_t id, KeptEntries kept);
   void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
   // set_unwatched() can start a mode in which every hit is revalidated until the time `until`. If that time has passed,
@@ -195,8 +197,8 @@ class LogFollower {
   void judge_differences(int64_t sent_ns) RAGFS_REQUIRES(mutex_);
   void count_floor_rise(FloorCause cause) RAGFS_REQUIRES(mutex_);
   void report_floor_rises();
-  // Appends a mark for `objects` to the log. Returns whether the mark has taken effect in the current view.
-  bool append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor, int64_t ring_timeout_ms,
+  // Appends `mark` to the log. Returns whether it has taken effect in the current view.
+  bool append_mark(const LogSession& session, const LogEntry& mark, MarkScope scope, int64_t ring_timeout_ms,
                    Deadline deadline);
   void note_log_failure(const LogSession& session, const Error& error);
   int64_t read_lease_until_ns() const RAGFS_REQUIRES(mutex_);

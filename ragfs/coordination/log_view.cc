@@ -6,6 +6,8 @@
 //   upper bound for the last change of every object of the set that has no record.
 // - The header also has the open flag, which is set while an open intent names any object of the set. All objects of
 //   the set then count as having an open intent.
+// - If the mark of a lock stays in effect for an object after the lock has ended, the object gets a second record for
+//   it, with another tag. The mark therefore never replaces the record of a commit.
 //
 // Only one thread writes at a time. It changes the records, then the summaries, and then the view's position, each with
 // release order. A thread that has seen a position therefore sees the effects of all log entries up to that position.
@@ -38,6 +40,10 @@ constexpr size_t kSubtreeKind = 1;
 
 size_t object_kind(ObjectId object) { return object & 1; }
 uint64_t record_tag(ObjectId object) { return object >> 49; }
+// Returns the ID of an object's second record. It is in the same set, so a lookup reads no further memory.
+ObjectId kept_mark_id(ObjectId object) {
+  return object ^ uint64_t { 1 } << 63;
+}
 uint64_t position_in(uint64_t word) { return word >> kRecordPositionShift; }
 
 // Returns the table index of the `word`-th word in the set of `object`. A set is a group of 16 words that several
@@ -94,8 +100,22 @@ uint64_t LogView::find_record(ObjectId object) const noexcept {
   return records_[header_index(object)].load(std::memory_order_acquire) | kMarkFlag;
 }
 
-Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
+bool LogView::has_lock_mark(ObjectId object, uint64_t position, ObjectId entry) const noexcept {
+  // Look at the held locks first. An ending mark gets its records before it leaves that table, so a reader finds it in
+  // at least one of the two places.
+  if (rule_enabled(Rule::kLockMarkCheck) && lock_marks_.rejects(object, position, entry)) return true;
+  return rule_enabled(Rule::kLockMarkKept) && position < highest_kept_mark_.load(std::memory_order_acquire) &&
+         position < position_in(find_record(kept_mark_id(object)));
+}
+
+Validity LogView::check(ObjectId object, Stamp stamp, ObjectId entry) const noexcept {
   if (is_unchanged_since(object_kind(object), stamp)) return Validity::valid;
+  // Look for the marks of locks first, so that the second check notices a reset() that has just cleared them.
+  const Validity by_locks = has_lock_mark(object, stamp.position, entry) ? Validity::unconfirmed : Validity::valid;
+  return std::max(by_locks, check_ignoring_locks(object, stamp));
+}
+
+Validity LogView::check_ignoring_locks(ObjectId object, Stamp stamp) const noexcept {
   const uint64_t resets = resets_.load(std::memory_order_acquire);
   // Read the flag for open intents before the object's record and the floor. The flag is cleared only after the record
   // or the floor has been raised, so a reader that finds the flag cleared also sees the raised value.
@@ -115,6 +135,7 @@ Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
 }
 
 bool LogView::shows_no_change(ObjectId object, Stamp stamp) const noexcept {
+  if (has_lock_mark(object, stamp.position, LockMarkTable::kNoEntry)) return false;
   return stamp.epoch == epoch_ && stamp.position >= std::max(last_gap_.load(), position_in(find_record(object)));
 }
 
@@ -134,6 +155,8 @@ void LogView::reset(uint64_t epoch) {
   gap_or_foreign_mark_ = kNoPosition;
   summaries_ = {};
   publish_summaries();
+  lock_marks_.clear();
+  highest_kept_mark_ = 0;
   listing_history_.restart(epoch, kNoPosition, {});
   open_intents_.clear();
   open_counts_.clear();
@@ -173,8 +196,30 @@ void LogView::apply_mark(const LogEntry& mark) {
   if (reports_outside_change(mark)) floor_.store(mark.position, std::memory_order_release);
   const auto own = own_marks_.find(mark.id);
   if (own == own_marks_.end()) return gap_or_foreign_mark_.store(mark.position, std::memory_order_release);
-  if (own->second) return floor_.store(mark.position, std::memory_order_release);
+  if (own->second == MarkScope::everything) return floor_.store(mark.position, std::memory_order_release);
+  if (own->second == MarkScope::locked_objects) return apply_lock_mark(mark);
   for (const ObjectId object : mark.objects) raise_record(object, mark.position, kMarkFlag);
+}
+
+void LogView::apply_lock_mark(const LogEntry& mark) {
+  const bool can_end = lock_marks_.add(mark);
+  for (const ObjectId locked : mark.objects) {
+    note_change(locked, mark.position);
+    if (!can_end) keep_lock_mark(locked, mark.position);
+  }
+  // Raise both summaries, because even a mark that names only a subtree can be kept for a file.
+  for (Summary& summary : summaries_) summary.highest_record = mark.position;
+}
+
+void LogView::end_lock_mark(uint64_t id, KeptEntries kept) {
+  lock_marks_.end(id, kept, [this](ObjectId object, uint64_t position) { keep_lock_mark(object, position); });
+}
+
+void LogView::keep_lock_mark(ObjectId object, uint64_t position) {
+  highest_kept_mark_.store(std::max(highest_kept_mark_.load(), position), std::memory_order_release);
+  const ObjectId id = kept_mark_id(object);
+  if (position_in(find_record(id)) >= position) return;  // Locks end in any order, so a newer mark may be there.
+  claim_record(id).store(position << kRecordPositionShift | kMarkFlag | record_tag(id), std::memory_order_release);
 }
 
 void LogView::apply_gap(const LogReply& reply) {
@@ -203,18 +248,24 @@ std::atomic<uint64_t>& LogView::claim_record(ObjectId object) {
     if (record < *oldest) oldest = &record;
   }
   std::atomic<uint64_t>& header = records_[header_index(object)];
-  header.store(position_in(*oldest) << kRecordPositionShift | (header & kSetOpenFlag), std::memory_order_release);
+  // Never lower the header. The record of a kept mark is added late, so it can be older than an evicted record.
+  const uint64_t bound = std::max(position_in(header), position_in(*oldest));
+  header.store(bound << kRecordPositionShift | (header & kSetOpenFlag), std::memory_order_release);
   return *oldest;
 }
 
 void LogView::raise_record(ObjectId object, uint64_t position, uint64_t flags) {
   RAGFS_DCHECK(position >= summaries_[object_kind(object)].highest_record || !rule_enabled(Rule::kFreshPosition));
-  if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
-    changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
-  }
+  note_change(object, position);
   claim_record(object).store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
   uint64_t& highest = summaries_[object_kind(object)].highest_record;
   highest = std::max(highest, position);
+}
+
+void LogView::note_change(ObjectId object, uint64_t position) {
+  if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
+    changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
+  }
 }
 
 void LogView::open_intent(const LogEntry& intent) {

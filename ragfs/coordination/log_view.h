@@ -1,13 +1,14 @@
 // LogView: one node's knowledge of an invalidation log, against which it validates cache entries.
 //
-// The view holds three things:
+// The view holds four things:
 // - For each changed object, a "record" with the log position of the object's last commit.
 // - The open intents, which are the mutations that have begun but not ended.
 // - The "floor", which is the position before which the node may have missed changes.
+// - The marks of the locks that the node holds. Unlike other marks, they can end (lock_mark.h).
 // The table of records has a fixed size. After about a million objects have changed, it evicts the oldest records.
 // Cache entries that are older than an evicted record may then need a revalidation.
-// Thread safety: the noexcept methods take no lock and may be called from any thread. The caller serializes all other
-// methods.
+// Thread safety: the noexcept methods may be called from any thread. They take a mutex only for an object that the mark
+// of a lock may name. The caller serializes all other methods.
 #pragma once
 
 #include <array>
@@ -19,6 +20,7 @@
 
 #include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/coordination/listing_history.h"
+#include "ragfs/coordination/lock_mark_table.h"
 #include "ragfs/coordination/validity.h"
 
 namespace ragfs {
@@ -28,6 +30,13 @@ struct Stamp {
   uint64_t epoch = 0;  // 0 means that there was no log. Such a stamp is never valid.
   uint64_t position = 0;
   bool operator==(const Stamp&) const = default;
+};
+
+// What a mark of this node makes it revalidate.
+enum class MarkScope : uint8_t {
+  everything,  // The mark raises the floor.
+  objects,
+  locked_objects,  // Like `objects`, but only until LogView::end_lock_mark().
 };
 
 class LogView {
@@ -41,8 +50,14 @@ class LogView {
   // entries up to its position.
   Stamp now() const noexcept;
   // Decides whether a cache entry with `stamp` is still valid as far as `object` is concerned. Checks the open intents,
-  // the epoch, the object's record and the floor. Returns `unconfirmed` if reset() runs at the same time.
-  Validity check(ObjectId object, Stamp stamp) const noexcept;
+  // the epoch, the object's record, the floor and the marks of locks. Returns `unconfirmed` if reset() runs at the same
+  // time.
+  // `entry` is the file or listing that the caller validates. If the mark of a lock rejects it, that mark stays in
+  // effect for `entry` after the lock has ended. The caller must check `entry` itself after the subtrees above it, or
+  // it could miss a mark that ends between the two checks.
+  Validity check(ObjectId object, Stamp stamp, ObjectId entry = LockMarkTable::kNoEntry) const noexcept;
+  // Like check(), but as if this node had taken no lock.
+  Validity check_ignoring_locks(ObjectId object, Stamp stamp) const noexcept;
   // If this returns false, check() would return `valid` for every subtree, so a hit need not check the ancestors of its
   // path.
   bool subtrees_changed_since(Stamp stamp) const noexcept;
@@ -59,7 +74,7 @@ class LogView {
   // entry in this node. The position is that of the last mark of another node. If the view has skipped log entries
   // since then (a gap), it is the position of that gap, because the skipped entries may include such a mark.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
-  // True if the view has applied every log entry after `stamp`, and none of them has changed the record of `object`.
+  // True if the view has applied every log entry after `stamp`, and none of them has changed or marked `object`.
   // This method ignores the floor and the open intents, so it must not be used to decide whether to serve a cache
   // entry.
   bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
@@ -77,11 +92,15 @@ class LogView {
   // intents are replaced afterwards. A mark of another node affects check() only if it reports an outside change.
   void apply(const LogReply& reply);
   // Declares that this node is about to append the mark `id`, so that apply() recognizes the mark as its own. From that
-  // mark on, the older cache entries of the mark's objects need revalidation; with `raises_floor`, all older entries
-  // do. Call this before the append, because another thread's request may fetch the mark first, and the mark must take
-  // effect before any fill gets a stamp at its position. Call forget_mark() after the append.
-  void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
+  // mark on, the older cache entries in `scope` need revalidation. Call this before the append, because another
+  // thread's request may fetch the mark first, and the mark must take effect before any fill gets a stamp at its
+  // position. Call forget_mark() after the append.
+  void expect_mark(uint64_t id, MarkScope scope) { own_marks_[id] = scope; }
   void forget_mark(uint64_t id) { own_marks_.erase(id); }
+  // Ends the mark `id` of a lock, except for the entries in `kept`. Does nothing if the view does not have that mark,
+  // as after a gap or a reset(), which have raised the floor instead. The mark stays in listing_history(), so that no
+  // listing that it has rejected can pass a recheck.
+  void end_lock_mark(uint64_t id, KeptEntries kept);
 
   // An overlap check tells a writer whether it may cache what it wrote, which is unsafe if another change overlapped
   // the write. end_overlap_check() returns true if there was no overlap. It returns false after a gap, a reset(), or a
@@ -112,8 +131,13 @@ class LogView {
   };
 
   bool is_unchanged_since(size_t kind, Stamp stamp) const noexcept;
+  // True if the mark of a lock after `position` is in effect for `object`. `entry` is as in check().
+  bool has_lock_mark(ObjectId object, uint64_t position, ObjectId entry) const noexcept;
   void apply_entry(const LogEntry& entry);
   void apply_mark(const LogEntry& mark);
+  void apply_lock_mark(const LogEntry& mark);
+  // Makes the mark of a lock at `position` permanent for `object`.
+  void keep_lock_mark(ObjectId object, uint64_t position);
   void apply_gap(const LogReply& reply);
   // Returns the object's record, which has the log position of its last change, or 0 if the object has not changed. If
   // the record may have been evicted, returns a record whose position is an upper bound for the evicted one.
@@ -121,6 +145,7 @@ class LogView {
   // Returns the word of the table in which to store the object's record. Evicts another record if there is no room.
   std::atomic<uint64_t>& claim_record(ObjectId object);
   void raise_record(ObjectId object, uint64_t position, uint64_t flags);
+  void note_change(ObjectId object, uint64_t position);
   void open_intent(const LogEntry& intent);
   void close_objects(std::span<const ObjectId> objects);
   void note_overlaps(const LogEntry& entry);
@@ -137,19 +162,21 @@ class LogView {
   // There is one position for files and listings, and one for subtrees. It is kNoPosition while an open intent names an
   // object of that kind.
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};
+  std::atomic<uint64_t> highest_kept_mark_{0};  // The highest position that keep_lock_mark() has got.
 
   std::atomic<uint64_t> last_gap_{kNoPosition};
   std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
   ListingHistory listing_history_;
+  mutable LockMarkTable lock_marks_;  // check() records in it which entries the marks have rejected.
   // The objects of each open intent, by the intent's ID. The view has no timer for these intents; it waits for the log
   // to expire them.
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;
   // Counts how often open intents name an object of each set, which is a group of words in records_ that several
   // objects share. The key is the index of the set's first word.
   std::unordered_map<size_t, uint32_t> open_counts_;
-  // The marks that this process is appending (expect_mark()), by ID. The value says whether the mark raises the floor.
-  std::unordered_map<uint64_t, bool> own_marks_;
+  // The marks that this process is appending (expect_mark()), by ID.
+  std::unordered_map<uint64_t, MarkScope> own_marks_;
   std::vector<OverlapCheck> overlap_checks_;  // One for each running write that wants to cache its content.
 };
 

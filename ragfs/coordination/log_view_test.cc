@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <functional>
 #include <utility>
 
@@ -30,6 +31,17 @@ class LogViewTest : public ::testing::Test {
     view.apply({.head = position, .entries = {{kind, id, std::move(objects), 0, position}}});
   }
   Validity check(ObjectId object, uint64_t position) { return view.check(object, {kEpoch, position}); }
+  void lock(uint64_t id, std::vector<ObjectId> objects) {
+    view.expect_mark(id, MarkScope::locked_objects);
+    append(mark, id, std::move(objects));
+    view.forget_mark(id);
+  }
+  void unlock(uint64_t id) { view.end_lock_mark(id, KeptEntries::rejected); }
+  // Validates a file below kSubtree, as a reader does.
+  Validity read(ObjectId file, uint64_t position) {
+    const Validity above = view.check(kSubtree, {kEpoch, position}, file);
+    return std::max(above, view.check(file, {kEpoch, position}, file));
+  }
 
   LogView view;
 };
@@ -38,7 +50,7 @@ TEST_F(LogViewTest, CountsEachEntryOnceAndNotesGapsAndForeignMarks) {
   const LogEntry first{intent, 1, {kFile}, 0, 14};
   view.apply({.head = 14, .entries = {first}});
   view.apply({.head = 30, .entries = {first, {commit, 1, {kFile}, 0, 30}}});
-  view.expect_mark(2, false);
+  view.expect_mark(2, MarkScope::objects);
   append(mark, 2, {kFile});
   EXPECT_TRUE(view.changed_twice_since(kFile, 29));
   EXPECT_FALSE(view.changed_twice_since(kFile, 30));
@@ -141,8 +153,8 @@ TEST_F(LogViewTest, DelayedAndOverlappingRepliesDoNotReopenAnIntent) {
 }
 
 TEST_F(LogViewTest, OnlyOwnMarksRequireRevalidation) {
-  view.expect_mark(2, false);
-  view.expect_mark(3, true);
+  view.expect_mark(2, MarkScope::objects);
+  view.expect_mark(3, MarkScope::everything);
   append(mark, 1, {kFile, kSubtree});
   EXPECT_EQ(check(kFile, 10), valid);
   append(mark, 2, {kFile, kSubtree});
@@ -152,6 +164,81 @@ TEST_F(LogViewTest, OnlyOwnMarksRequireRevalidation) {
   append(mark, 3, {kSubtree});
   EXPECT_EQ(check(kOtherFile, 12), unconfirmed);
   EXPECT_EQ(check(kOtherFile, 13), valid);
+}
+
+TEST_F(LogViewTest, TheEndOfALockLeavesCommitsAndOtherMarksAsTheyWere) {
+  append(commit, 1, {kFile});
+  view.expect_mark(2, MarkScope::objects);
+  append(mark, 2, {kOtherFile});
+  lock(3, {kFile, kOtherFile, kSubtree});
+  EXPECT_EQ(read(kFile, 10), changed);
+  EXPECT_EQ(read(kFile, 12), unconfirmed);
+  EXPECT_FALSE(view.shows_no_change(kOtherFile, {kEpoch, 12}));
+  append(commit, 4, {kCollidingFile});
+  unlock(3);
+  EXPECT_EQ(check(kFile, 10), changed);
+  EXPECT_EQ(check(kFile, 12), unconfirmed);
+  EXPECT_EQ(check(kFile, 13), valid);
+  EXPECT_EQ(check(kOtherFile, 11), unconfirmed);
+  EXPECT_EQ(read(kOtherFile, 12), valid);
+  EXPECT_EQ(check(kCollidingFile, 13), changed);
+}
+
+TEST_F(LogViewTest, OverlappingLocksEndInAnyOrder) {
+  lock(1, {kSubtree});
+  EXPECT_EQ(read(kFile, 10), unconfirmed);
+  lock(2, {kSubtree});
+  lock(3, {kSubtree});
+  EXPECT_EQ(read(kFile, 12), unconfirmed);
+  unlock(3);
+  EXPECT_EQ(check(kSubtree, 11), unconfirmed);
+  EXPECT_EQ(check(kSubtree, 12), valid);
+  unlock(1);
+  unlock(1);
+  EXPECT_EQ(check(kSubtree, 11), unconfirmed);
+  unlock(2);
+  EXPECT_EQ(read(kOtherFile, 10), valid);
+  EXPECT_EQ(read(kFile, 12), unconfirmed);
+  EXPECT_EQ(read(kFile, 13), valid);
+}
+
+TEST_F(LogViewTest, TheEvictionOfAKeptMarkHidesNoCommit) {
+  lock(1, {kSubtree});
+  EXPECT_EQ(read(kCollidingFile, 10), unconfirmed);
+  append(commit, 2, {kFile});
+  for (uint64_t tag = 1; tag <= 14; ++tag) append(commit, 3, {kCollidingFile + (tag << 49)});
+  unlock(1);                                            // evicts the commit of kFile
+  append(commit, 4, {kCollidingFile + (15ULL << 49)});  // evicts the older mark
+  EXPECT_EQ(check(kFile, 11), unconfirmed);
+  EXPECT_EQ(check(kCollidingFile, 10), unconfirmed);
+}
+
+TEST_F(LogViewTest, ALockThatExceedsTheBoundsKeepsItsWholeMark) {
+  lock(1, {kSubtree});
+  for (uint64_t n = 1; n <= LockMarkTable::kMaxRejected + 1; ++n) ASSERT_EQ(read(2 * n, 10), unconfirmed);
+  unlock(1);
+  EXPECT_EQ(check(kSubtree, 10), unconfirmed);
+
+  lock(2, std::vector(LockMarkTable::kMaxObjects, kOtherFile));
+  lock(3, {kFile});
+  unlock(3);
+  unlock(2);
+  EXPECT_EQ(check(kFile, 12), unconfirmed);
+  lock(4, {kFile});
+  unlock(4);
+  EXPECT_EQ(check(kFile, 13), valid);
+}
+
+TEST_F(LogViewTest, ALockOfAnEarlierEpochAffectsNoLaterOne) {
+  lock(1, {kSubtree});
+  EXPECT_EQ(read(kFile, 10), unconfirmed);
+  view.reset(kEpoch);
+  view.apply({.head = 5, .gap = true});
+  lock(2, {kOtherFile});
+  EXPECT_EQ(read(kFile, 5), valid);
+  unlock(1);
+  EXPECT_EQ(read(kFile, 5), valid);
+  EXPECT_EQ(check(kOtherFile, 5), unconfirmed);
 }
 
 TEST_F(LogViewTest, AnOverlapCheckNoticesWhatHappensToItsObjectsAfterItsIntent) {
@@ -168,6 +255,7 @@ TEST_F(LogViewTest, AnOverlapCheckNoticesWhatHappensToItsObjectsAfterItsIntent) 
   EXPECT_FALSE(is_alone([&] { append(commit, 3, {kFile}); }));
   EXPECT_FALSE(is_alone([&] { append(expiry, 4, {kSubtree}); }));
   EXPECT_FALSE(is_alone([&] { append(mark, 5, {kFile}); }));
+  EXPECT_FALSE(is_alone([&] { lock(6, {kFile}); }));
   EXPECT_FALSE(is_alone([&] { view.apply({.head = 99, .gap = true}); }));
   EXPECT_FALSE(is_alone([&] { view.reset(kEpoch); }));
 }

@@ -50,6 +50,11 @@ enum class Rule : uint8_t {
   kActiveEpochOnly,
   kEntryEpoch,
   kNoLeaseWithoutRecord,
+  // The rules for the marks of locks.
+  kLockMarkCheck,
+  kLockMarkKept,
+  kLockMarkApart,
+  kLockMarkOwn,
   // The rules for detecting processes with another log (presence locks), and for outside changes.
   kLockBeforeProbe,
   kForeignWriterWaits,

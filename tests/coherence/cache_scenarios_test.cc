@@ -35,10 +35,15 @@ class CacheRules : public WatchedFixture {
   bool shared_verifies();
   bool write_through_no_mark();
   bool fresh_position();
+  bool lock_mark_check();
+  bool lock_mark_kept();
+  bool lock_mark_apart();
+  bool lock_mark_own();
 
  private:
   void TestBody() override {}
   bool is_stale(std::string_view path) { return read(path) != read_backend(path); }
+  LockMark lock(std::string_view path) { return cached->require_revalidation_of_contents(path_of(path)); }
   // Starts over, with "old" in the backend's /d/f and an empty cache.
   void begin(CacheCoreConfig config = {}, MountCacheConfig mount = {}) {
     open_watched(std::move(config), std::move(mount), 60'000, clock_);
@@ -183,6 +188,48 @@ bool CacheRules::fresh_position() {
   return is_stale("/d/f");
 }
 
+// The previous holder of the lock has not announced its write.
+bool CacheRules::lock_mark_check() {
+  begin();
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  const LockMark mark = lock("/d");
+  return is_stale("/d/f");
+}
+
+// The holder finds that a directory is gone, so no new listing replaces the cached one.
+bool CacheRules::lock_mark_kept() {
+  begin();
+  (void)list("/d");
+  EXPECT_TRUE(backend->remove_all(ctx, path_of("/d")));
+  const LockMark mark = lock("/d");
+  EXPECT_EQ(list("/d"), "ERROR not_found");
+  mark.end();
+  return list("/d") != "ERROR not_found";
+}
+
+// A commit and a later mark name the same subtree.
+bool CacheRules::lock_mark_apart() {
+  begin();
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  const ObjectId subtree = cached->identity().object_id(path_of("/d"), ObjectKind::subtree);
+  Coordinator& log = cached->coordinator();
+  EXPECT_TRUE(log.commit(log.begin({subtree}, {}, {}).value(), {}, 0));
+  lock("/d").end();
+  return is_stale("/d/f");
+}
+
+// One of two lock sets of the same path is released.
+bool CacheRules::lock_mark_own() {
+  begin();
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  const LockMark outer = lock("/d");
+  lock("/d").end();
+  return is_stale("/d/f");
+}
+
 }  // namespace
 
 std::vector<RuleScenario> cache_rule_scenarios() {
@@ -197,6 +244,10 @@ std::vector<RuleScenario> cache_rule_scenarios() {
       {Rule::kSharedVerifies, of(&CacheRules::shared_verifies)},
       {Rule::kWriteThroughNoMark, of(&CacheRules::write_through_no_mark)},
       {Rule::kFreshPosition, of(&CacheRules::fresh_position)},
+      {Rule::kLockMarkCheck, of(&CacheRules::lock_mark_check)},
+      {Rule::kLockMarkKept, of(&CacheRules::lock_mark_kept)},
+      {Rule::kLockMarkApart, of(&CacheRules::lock_mark_apart)},
+      {Rule::kLockMarkOwn, of(&CacheRules::lock_mark_own)},
   };
 }
 

@@ -30,7 +30,7 @@ void LogModel::expand(const State& from, SuccessorList<State>& out) {
   fill_by_peer(from);
   if (!out.states.empty()) return;
   switch (from.read.pc) {
-    case ReadPc::kNotStarted: start_read(from); break;
+    case ReadPc::kNotStarted: start_reads(from); break;
     case ReadPc::kAwaitPoll: break;
     case ReadPc::kObserve: observe(from); break;
     case ReadPc::kGet: get(from); break;
@@ -41,6 +41,11 @@ void LogModel::expand(const State& from, SuccessorList<State>& out) {
     for (int server = 0; server < 2; ++server) send_poll(from, server);
     receive_poll(from);
     renew_presence(from);
+    for (int l = 0; l < scenario_.lock_sets; ++l) {
+      acquire_lock_set(from, l);
+      end_lock_set(from, l);
+    }
+    read_under_lock(from);
   }
   fill(from);
   for (int w = 0; w < writer_count(); ++w) {
@@ -48,6 +53,7 @@ void LogModel::expand(const State& from, SuccessorList<State>& out) {
       case Route::kLog: log_writer(from, w); break;
       case Route::kForeign: foreign_writer(from, w); break;
       case Route::kOutside: outside_writer(from, w); break;
+      case Route::kHolder: unannounced_holder(from, w); break;
     }
   }
   for (int server = 0; server < 2; ++server) {

@@ -1,10 +1,12 @@
 // LogModel: the transition relation of the invalidation-log protocol.
 //
-// The actors are one caching node (log_node_steps.cc), up to three writers (log_writer_steps.cc), and the log servers,
-// the epoch record and other nodes (log_environment_steps.cc). Any actor may pause between any two steps.
+// The actors are one caching node (log_node_steps.cc) with its lock sets (log_lock_steps.cc), up to three writers
+// (log_writer_steps.cc), and the log servers, the epoch record and other nodes (log_environment_steps.cc). Any actor
+// may pause between any two steps.
 //
 // The checked property: a read never returns a version older than the newest one that was acknowledged at its start.
-// The write of a dead writer counts as acknowledged one read lease after its intent expired.
+// The write of a dead writer counts as acknowledged one read lease after its intent expired. The holder of a lock
+// set must also see every write before its grant, and so must all reads after one that the lock's mark has affected.
 //
 // In the steps, `from` is the current state, `s` the successor under construction and `w` a writer.
 // Thread safety: not thread-safe.
@@ -67,11 +69,19 @@ class LogModel {
   void renew_presence(const State& from);
   void fill(const State& from);
   bool covers_now(const State& s, const View& view, Lease lease) const;
-  void start_read(const State& from);
+  void start_reads(const State& from);
+  void start_read(const State& from, Byte min_version, Byte holder);
   void read_without_log(const State& from);
   void observe(const State& from);
   void get(const State& from);
   void deliver(const State& from, Byte way, Byte version, Byte min_version);
+
+  // log_lock_steps.cc; `l` is a lock set
+  void unannounced_holder(const State& from, int w);
+  void acquire_lock_set(const State& from, int l);
+  void read_under_lock(const State& from);
+  void end_lock_set(const State& from, int l);
+  Byte min_stamp_of_locks(const State& s) const;
 
   // log_writer_steps.cc
   void log_writer(const State& from, int w);

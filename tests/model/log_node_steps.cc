@@ -107,18 +107,29 @@ bool LogModel::covers_now(const State& s, const View& view, Lease lease) const {
   return scenario_.ring ? view.position == s.servers[0].head : lease.valid != 0;
 }
 
+// The reader may be the holder of any lock set, or of none.
+void LogModel::start_reads(const State& from) {
+  start_read(from, from.min_version, /*holder=*/0);
+  for (int l = 0; l < scenario_.lock_sets; ++l) {
+    const LockSet& lock_set = from.lock_sets[l];
+    if (lock_set.pc == LockPc::kHeld && lock_set.version > from.min_version)
+      start_read(from, lock_set.version, bit_of(l));
+  }
+}
+
 // A read that has to request a lease is covered by one that starts with the request, which permits fewer versions.
-void LogModel::start_read(const State& from) {
-  if (from.min_version == 0) return;  // no result could be stale
+void LogModel::start_read(const State& from, Byte min_version, Byte holder) {
+  if (min_version == 0) return;  // no result could be stale
   const Node& node = from.node;
   const bool in_epoch = has_epoch_lease(from, node.epoch) || !enabled(Rule::kReaderChecksEpoch);
   const bool undisturbed = !has_foreign_writer_ || node.presence.lease.valid;
   if (!in_epoch || !undisturbed || node.log == kNoLog) return read_without_log(from);
   const bool covered = covers_now(from, node.view, node.read_lease);
   if (!covered && !(node.poll.in_flight && covers_now(from, node.poll.view, node.poll.lease))) return;
-  State& s = step(from, "read: starts and needs v{}{}", from.min_version, covered ? "" : "; it waits for the poll");
+  State& s = step(from, "read: starts and needs v{}{}", min_version, covered ? "" : "; it waits for the poll");
   s.read.pc = covered ? ReadPc::kObserve : ReadPc::kAwaitPoll;
-  s.read.min_version = from.min_version;
+  s.read.min_version = min_version;
+  s.read.holder = holder;
 }
 
 void LogModel::read_without_log(const State& from) {
@@ -140,7 +151,7 @@ void LogModel::observe(const State& from) {
     const bool under_intent = (view.open & bit_of(w)) != 0 && (objects_of(w) & covering_objects()) != 0;
     if (under_intent && enabled(Rule::kBypassOpenIntent)) return;
   }
-  Byte min_stamp = view.floor;
+  Byte min_stamp = std::max(view.floor, min_stamp_of_locks(from));
   for (int object = 0; object < kObjects; ++object) {
     if ((covering_objects() >> object & 1) != 0) min_stamp = std::max(min_stamp, view.records[object]);
   }
@@ -158,7 +169,9 @@ void LogModel::get(const State& from) {
   for (Byte epoch = 1; epoch <= kMaxEpochs; ++epoch) {
     if (epoch != read.epoch && enabled(Rule::kEntryEpoch)) continue;
     for (Byte version = 0; version <= from.version; ++version) {
-      if (from.stored[epoch - 1][version] > min_stamp) deliver(from, kHit, version, read.min_version);
+      const Byte stored = from.stored[epoch - 1][version];
+      const Byte way = stored <= from.last_ended_mark ? kHitAfterLock : kHit;
+      if (stored > min_stamp) deliver(from, way, version, read.min_version);
     }
   }
   // Joining before the leader's backend read cannot be stale, so only later joins are checked.

@@ -11,6 +11,7 @@ constexpr Mutation kWriteBelowP{Operation::kWriteBelowP};
 constexpr Mutation kRemoveD{Operation::kRemoveD};
 constexpr Mutation kForeignWrite{Operation::kWriteP, Route::kForeign};
 constexpr Mutation kOutsideWrite{Operation::kWriteP, Route::kOutside};
+constexpr Mutation kHolderWrite{Operation::kWriteP, Route::kHolder};
 
 std::vector<Scenario> one_log_scenarios() {
   return {
@@ -76,6 +77,11 @@ std::vector<Scenario> one_host_scenarios() {
        .ring = true,
        .peer_fills = true,
        .write_through = true},
+      {.name = "lock_sets",
+       .mutations = {kHolderWrite, kWriteP},
+       .ring = true,
+       .lock_sets = 2,
+       .must_serve = kHit | kHitAfterLock},
   };
 }
 
@@ -153,6 +159,10 @@ constexpr Experiment kExperiments[] = {
     {Rule::kActiveEpochOnly, "log_lost_and_back"},
     {Rule::kEntryEpoch, "failover"},
     {Rule::kNoLeaseWithoutRecord, "no_record"},
+    {Rule::kLockMarkCheck, "lock_sets"},
+    {Rule::kLockMarkKept, "lock_sets"},
+    {Rule::kLockMarkApart, "lock_sets"},
+    {Rule::kLockMarkOwn, "lock_sets"},
     {Rule::kLockBeforeProbe, "foreign_ring"},
     {Rule::kForeignWriterWaits, "foreign_ring"},
     {Rule::kLapseRaisesFloor, "foreign_ring"},

@@ -21,6 +21,7 @@ inline constexpr Byte kListingP = 2;
 inline constexpr Byte kListingD = 4;
 inline constexpr Byte kSubtreeD = 8;
 inline constexpr int kObjects = 4;
+inline constexpr int kLockedObject = 0;  // the index of kFileP, which the marks of lock sets name
 
 enum class Key : Byte {
   kFile,     // the content of d/p
@@ -39,6 +40,7 @@ enum class Route : Byte {
   kLog,      // a RAGFS process that follows the epoch record
   kForeign,  // a RAGFS process on the same host that uses another ring
   kOutside,  // another program; the change counts once the node has handled its inotify event
+  kHolder,   // another program that takes the path lock; the change counts for the later holders
 };
 
 struct Mutation {
@@ -64,6 +66,7 @@ struct Budget {
 inline constexpr Byte kHit = 1;
 inline constexpr Byte kJoin = 2;
 inline constexpr Byte kRevalidation = 4;
+inline constexpr Byte kHitAfterLock = 8;  // of an entry that is older than the mark of an ended lock set
 
 struct Scenario {
   std::string_view name;
@@ -76,6 +79,7 @@ struct Scenario {
   bool peer_fills = false;     // other nodes store entries in the same provider
   bool flights = false;        // reads may join the node's running fill
   bool write_through = false;  // writers store their values in the node's provider
+  int lock_sets = 0;           // that the node acquires; requires a ring
   Budget budget = {};
   Byte must_serve = kHit;  // each of these must be reachable after all writes and epoch changes
   bool full = false;       // too large for the level `quick`

@@ -13,11 +13,12 @@
 namespace ragfs::model::multi_writer {
 
 inline constexpr int kMaxWriters = 3;
+inline constexpr int kMaxLockSets = 2;
 inline constexpr int kMaxEpochs = 3;
 inline constexpr int kMaxLogEntries = 14;
 inline constexpr Byte kNoLog = 0;  // in place of a log's ID
 
-// A set of writers has one bit for each.
+// A set of writers or lock sets has one bit for each.
 constexpr Byte bit_of(int writer) { return static_cast<Byte>(1 << writer); }
 constexpr void remove_bit(Byte& set, int writer) { set = static_cast<Byte>(set & ~bit_of(writer)); }
 
@@ -97,6 +98,17 @@ struct Read {
   ReadPc pc;
   Byte min_version;  // the oldest version that it may return
   Byte epoch, min_stamp;
+  Byte holder;  // the lock set whose holder reads, if any, as a set
+};
+
+enum class LockPc : Byte { kIdle, kHeld, kEnded };
+
+// A lock set of the node. Its mark is not in the view's records.
+struct LockSet {
+  LockPc pc;
+  Byte mark;          // the position of its mark
+  Byte version;       // of the key at its grant
+  Byte has_rejected;  // its mark has rejected an entry of the key
 };
 
 enum class WritePc : Byte {
@@ -131,6 +143,9 @@ struct State {
   std::array<Byte, kMaxEpochs> epoch_logs;  // the log of each epoch that has been active
   std::array<Log, 2> servers;
   Node node;
+  std::array<LockSet, kMaxLockSets> lock_sets;
+  Byte kept_mark;        // the highest mark that stays in effect for the key after its lock set has ended
+  Byte last_ended_mark;  // the highest mark of any ended lock set
   Read read;
   std::array<Writer, kMaxWriters> writers;
   // Every entry that was ever stored: by epoch - 1 and version, 1 + the highest stamp. A get may return any of them.

@@ -113,18 +113,23 @@ class CachePath {
 
   // The four check_*() methods return the validity of content with `stamp` according to the view of the log. The view
   // has one record of the last change for each file, listing and subtree, and the methods differ in the records that
-  // they use.
+  // they use. If the mark of a lock rejects the content, that mark stays in effect for it after the lock has ended
+  // (lock_mark.h).
   //
   // check_own() uses only the record of the object of this `kind` at the path.
-  Validity check_own(ObjectKind kind, Stamp stamp) const { return view().check(backend->object_id(path, kind), stamp); }
-  // Compares `stamp` with the last logged changes of the subtrees at and above the path.
-  Validity check_subtrees(Stamp stamp) const;
+  Validity check_own(ObjectKind kind, Stamp stamp) const;
+  // Compares `stamp` with the last logged changes of the subtrees at and above the path. `entry` is as in
+  // LogView::check().
+  Validity check_subtrees(Stamp stamp, ObjectId entry = LockMarkTable::kNoEntry) const;
   // Compares `stamp` with all logged changes that invalidate one entry: those of the object of this `kind` at the path,
   // and those of the subtrees at and above the path.
   Validity check_entry(ObjectKind kind, Stamp stamp) const;
   // Compares `stamp` with the logged changes of the path as a file, as a listing, and of the subtrees at and above it.
   // This is for results such as not_found, which change when the path becomes either a file or a directory.
   Validity check_path(Stamp stamp) const;
+  // True if check_path() would return `valid` without the marks of locks. Such content can become valid again when a
+  // lock ends, so it must still be compared with the backend's replies.
+  bool is_valid_without_locks(Stamp stamp) const;
 
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 

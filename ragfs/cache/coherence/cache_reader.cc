@@ -30,15 +30,15 @@ CacheCounter rejection_counter(const CachePath& at, const CacheHit& entry) {
 
 // Tests whether a subtree at or above the path has changed since `stamp` (CachePath::check_subtrees()). Skips that work
 // if no subtree at all has changed since the cached entry `object` last passed the test.
-inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Bytes& object) {
+inline Validity check_subtrees_once(const CachePath& at, ObjectId id, Stamp stamp, const Bytes& object) {
   std::atomic<uint64_t>* const validated_at = object.user_data();
-  if (validated_at == nullptr) return at.check_subtrees(stamp);
+  if (validated_at == nullptr) return at.check_subtrees(stamp, id);
   const uint64_t checked_through = std::max(stamp.position, validated_at->load(std::memory_order_acquire));
   if (!at.view().subtrees_changed_since({stamp.epoch, checked_through})) return Validity::valid;
   // Take the log position before looking up the subtrees' last changes, so that the result includes every change up to
   // that position.
   const Stamp now = at.view().now();
-  const Validity above = at.check_subtrees(stamp);
+  const Validity above = at.check_subtrees(stamp, id);
   if (above == Validity::valid && now.epoch == stamp.epoch) {
     validated_at->store(now.position, std::memory_order_release);
   }
@@ -98,8 +98,8 @@ template <typename Header>
 inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const Bytes& object,
                                       const Header& header) const {
   const Stamp stamp = stamp_of(header);
-  const Validity above = check_subtrees_once(at, stamp, object);
-  return validate_entry(at, header, std::max(at.view().check(id, stamp), above));
+  const Validity above = check_subtrees_once(at, id, stamp, object);
+  return validate_entry(at, header, std::max(at.view().check(id, stamp, id), above));
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry,

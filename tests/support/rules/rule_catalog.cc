@@ -44,6 +44,12 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
     {Rule::kEntryEpoch, "entry_epoch", "An entry of another epoch is not a hit."},
     {Rule::kNoLeaseWithoutRecord, "no_lease_without_record", "A missing record grants no lease."},
 
+    {Rule::kLockMarkCheck, "lock_mark_check", "While a lock is held, an entry from before its mark is revalidated."},
+    {Rule::kLockMarkKept, "lock_mark_kept", "An entry that a lock's mark has rejected stays rejected after the lock."},
+    {Rule::kLockMarkApart, "lock_mark_apart",
+     "A lock's mark is kept apart from the records, so its end undoes no commit."},
+    {Rule::kLockMarkOwn, "lock_mark_own", "The end of a lock's mark leaves the marks of other locks in effect."},
+
     {Rule::kLockBeforeProbe, "lock_before_probe", "A node takes its presence lock before it probes."},
     {Rule::kForeignWriterWaits, "foreign_writer_waits",
      "A writer that finds a foreign caching node waits for one presence lease."},
