@@ -40,8 +40,12 @@ std::unexpected<Error> LockManager::no_longer_owned(const LockHandoff& handoff) 
 
 LockSetRef LockManager::open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
                                      std::vector<std::string> adoptions) {
-  if (on_lock_set_) on_lock_set_(requests).run();
-  return open_lock_set(requests, owner, std::move(adoptions));
+  CacheRefresh refresh;
+  if (on_lock_set_) {
+    refresh = on_lock_set_(requests);
+    refresh.run();
+  }
+  return open_lock_set(requests, owner, std::move(refresh), std::move(adoptions));
 }
 
 Result<LockSetRef> LockManager::describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref) {
@@ -60,6 +64,7 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
     lock_set->state = State::parking;
     parked = *lock_set;
   }
+  parked.refresh.end(parked.requests);
   // Offer the tokens to the next holder, and remove the locks from the in-memory table held_. They would otherwise stay
   // there even after another process has taken over and released the lock set. But keep them in held_ if the tokens do
   // not exclude other owners, because a lock has no token or a renewal has failed.
@@ -146,8 +151,8 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
   }
   if (lease_ref.empty()) return adopt_remote(handoff);
   if (source.is_parked()) return adopt_local(lease_ref, source, handoff);
-  RAGFS_RETURN_IF_ERROR(obtain(source.requests, source.owner_id, 0));
-  return open_lock_set(source.requests, source.owner_id, source.adoptions);
+  RAGFS_ASSIGN_OR_RETURN(CacheRefresh refresh, obtain(source.requests, source.owner_id, 0));
+  return open_lock_set(source.requests, source.owner_id, std::move(refresh), source.adoptions);
 }
 
 Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,

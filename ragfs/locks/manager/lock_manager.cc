@@ -150,7 +150,8 @@ Result<std::string> LockManager::owner_of(std::string_view owner_lock_set, const
 }
 
 LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
-                                      std::vector<std::string> adoptions, const LockCaller& caller) {
+                                      CacheRefresh refresh, std::vector<std::string> adoptions,
+                                      const LockCaller& caller) {
   const bool is_holder = !requests.empty() && !requests.front().holder_id.empty();
   LockSetRef ref = borrowed_ref(is_holder ? requests.front().holder_id : random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
@@ -161,11 +162,12 @@ LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, 
                                .ownership_ref = ref.ownership_ref,
                                .requests = std::move(sorted),
                                .account_id = caller.account_id,
-                               .adoptions = std::move(adoptions)};
+                               .adoptions = std::move(adoptions),
+                               .refresh = std::move(refresh)};
   return ref;
 }
 
-LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
+LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::string& owner, CacheRefresh& refresh) {
   if (store_ != nullptr || std::ranges::any_of(requests, &LockRequest::is_lock_set)) rules_.prepare(requests);
   {
     const MutexLock lock(mutex_);
@@ -173,7 +175,10 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
     if (store_ == nullptr) held_.add(requests, owner);
   }
   if (store_ == nullptr) {
-    if (is_observed(requests)) on_lock_set_(requests).run();
+    if (is_observed(requests)) {
+      refresh = on_lock_set_(requests);
+      refresh.run();
+    }
     return std::nullopt;
   }
   store_->begin_grant(requests);
@@ -181,7 +186,7 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
   // each poll would otherwise put the locks into held_ during its I/O, and other threads would conflict with locks that
   // are never granted.
   LockOutcome found = store_->probe(requests, owner);
-  if (is_free(found)) found = take_tokens(requests, owner);
+  if (is_free(found)) found = take_tokens(requests, owner, refresh);
   if (found && *found) (*found)->may_be_orphan = may_be_orphan(**found);
   return found;
 }
@@ -196,16 +201,19 @@ bool LockManager::may_be_orphan(const LockConflict& conflict) const {
   return conflict.renewed_ns >= Clock::system().wall_ns() - (expire_ms_ + kRemovalMs) * kNsPerMs;
 }
 
-LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner) {
+LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner,
+                                     CacheRefresh& refresh) {
   RAGFS_RETURN_IF_ERROR(start_renewal());
   {
     const MutexLock lock(mutex_);
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
     held_.add(requests, owner);
   }
-  auto found = is_observed(requests) ? store_->acquire_and_refresh(requests, owner, on_lock_set_(requests))
-                                     : store_->acquire(requests, owner);
+  const bool needs_refresh = is_observed(requests);
+  if (needs_refresh) refresh = on_lock_set_(requests);
+  auto found = needs_refresh ? store_->acquire_and_refresh(requests, owner, refresh) : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
+  refresh.end(requests);
   // This undoes a failed attempt, so do not count it as a release in changes_, or polling threads would keep waking
   // each other.
   const MutexLock lock(mutex_);
@@ -215,11 +223,11 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
 }
 
 LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
-                                     LockOutcome outcome, uint64_t seen) {
+                                     CacheRefresh& refresh, LockOutcome outcome, uint64_t seen) {
   const LockWait waiting;
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter keeps processes from colliding again
   std::optional<std::string> polled;
-  for (;; outcome = attempt(requests, owner)) {
+  for (;; outcome = attempt(requests, owner, refresh)) {
     if (outcome && *outcome) timeout.on_conflict(**outcome);
     const Deadline deadline = timeout.deadline();
     const bool is_done = !outcome || is_free(outcome) || deadline.expired() || is_interrupted();
@@ -276,17 +284,18 @@ bool LockManager::wait_once(Deadline deadline) {
   return wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
 }
 
-Result<void> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms,
-                                 const LockCaller& caller, std::string* conflicting_owner) {
+Result<CacheRefresh> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner,
+                                         int64_t timeout_ms, const LockCaller& caller, std::string* conflicting_owner) {
   const LockTimeout timeout(timeout_ms);
   const uint64_t seen = store_ == nullptr ? 0 : changes();
-  LockOutcome outcome = attempt(requests, owner);
+  CacheRefresh refresh;
+  LockOutcome outcome = attempt(requests, owner, refresh);
   if (outcome && *outcome && (timeout_ms > 0 || (*outcome)->may_be_orphan)) {
     const Waiting waiting(*this, caller);
-    outcome = retry_until(timeout, requests, owner, outcome, seen);
+    outcome = retry_until(timeout, requests, owner, refresh, outcome, seen);
   }
   RAGFS_RETURN_IF_ERROR(outcome);
-  if (!*outcome) return {};
+  if (!*outcome) return refresh;
   if (conflicting_owner != nullptr) *conflicting_owner = (*outcome)->owner;
   return std::unexpected(report_timeout(**outcome, timeout_ms, caller));
 }
@@ -301,8 +310,8 @@ Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64
     owner = owner_of(owner_lock_set, caller);
   }
   RAGFS_RETURN_IF_ERROR(owner);
-  RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms, caller, conflicting_owner));
-  LockSetRef lock_set = open_lock_set(requests, *owner, /*adoptions=*/{}, caller);
+  RAGFS_ASSIGN_OR_RETURN(CacheRefresh refresh, obtain(requests, *owner, timeout_ms, caller, conflicting_owner));
+  LockSetRef lock_set = open_lock_set(requests, *owner, std::move(refresh), /*adoptions=*/{}, caller);
   if (!is_interrupted()) return lock_set;
   // Release the lock set here, because an interrupted caller discards the result and could never release it.
   (void)release(lock_set.lease_ref, lock_set.ownership_ref);
@@ -318,10 +327,11 @@ Result<LockManager::Attempted> LockManager::try_acquire(const std::vector<LockRe
     owner = owner_of(owner_lock_set, caller);
     RAGFS_RETURN_IF_ERROR(owner);
   }
-  const LockOutcome blocked = attempt(unique_requests, *owner);
+  CacheRefresh refresh;
+  const LockOutcome blocked = attempt(unique_requests, *owner, refresh);
   RAGFS_RETURN_IF_ERROR(blocked);
   if (*blocked) return **blocked;
-  return open_lock_set(unique_requests, *owner, /*adoptions=*/{}, caller);
+  return open_lock_set(unique_requests, *owner, std::move(refresh), /*adoptions=*/{}, caller);
 }
 
 bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set,
@@ -384,8 +394,11 @@ Result<void> LockManager::release(std::string_view lease_ref, std::string_view o
     const MutexLock lock(mutex_);
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
     lock_set->state = State::releasing;
-    if (store_ != nullptr) ended = *lock_set;
+    ended = *lock_set;
   }
+  // End the refresh before the lock files are removed. Their removal invalidates the listings above them, and keeps a
+  // cached listing only if that is valid.
+  ended.refresh.end(ended.requests);
   // Remove the tokens first, so that the next owner does not conflict with them.
   Result<void> released = store_ != nullptr ? store_->release(ended.requests, ended.owner_id) : Result<void>();
   const MutexLock lock(mutex_);
@@ -398,16 +411,19 @@ Result<void> LockManager::release_selected(std::string_view lease_ref, std::stri
   const std::set<std::string_view> names(lock_paths.begin(), lock_paths.end());
   std::string owner;
   std::vector<LockRequest> selected;
+  CacheRefresh refresh;
   {
     const MutexLock lock(mutex_);
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
     owner = lock_set->owner_id;
+    refresh = lock_set->refresh;
     std::erase_if(lock_set->requests, [&](const LockRequest& request) {
       const bool named = names.contains(request.lock_path);
       if (named) selected.push_back(request);
       return named;
     });
   }
+  refresh.end(selected);
   Result<void> released = store_ != nullptr ? store_->release(selected, owner) : Result<void>();
   const MutexLock lock(mutex_);
   remove(selected, owner);

@@ -80,6 +80,7 @@ class LockManager {
 
   // Called with the locks of each new lock set, while no mutex is held. Returns the CacheRefresh (lock_store.h) that
   // revalidates the cached copies of the locked files. That refresh runs before the caller receives the lock set.
+  // It ends with the release of each lock, or with hand_off(), because an adoption gets a refresh of its own.
   using LockSetObserver = std::function<CacheRefresh(const std::vector<LockRequest>&)>;
 
   // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
@@ -239,6 +240,7 @@ class LockManager {
     // such a lock set, after which its entries in held_ would cause false conflicts.
     bool in_table = true;
     int64_t opened_ns = Clock::system().monotonic_ns();
+    CacheRefresh refresh = {};
 
     bool is_parked() const { return state == State::parked || state == State::adopting; }
     // Whether a thread is updating the tokens of this lock set. Only that thread may change `state`.
@@ -247,11 +249,13 @@ class LockManager {
 
   // Removes the locks from held_ and wakes the waiters.
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  // Adds the locks to held_ and creates their tokens. Waits up to `timeout_ms` for conflicting locks.
-  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms,
-                      const LockCaller& caller = {}, std::string* conflicting_owner = nullptr);
-  // Tries once, without waiting, to add the locks to held_ and create their tokens.
-  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
+  // Adds the locks to held_ and creates their tokens. Waits up to `timeout_ms` for conflicting locks. Returns the
+  // refresh that has run for them, which is empty unless is_observed().
+  Result<CacheRefresh> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms,
+                              const LockCaller& caller = {}, std::string* conflicting_owner = nullptr);
+  // Tries once, without waiting, to add the locks to held_ and create their tokens. After a success, `refresh` is as
+  // the result of obtain().
+  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner, CacheRefresh& refresh);
   // Whether the callback on_lock_set_ must be called for `requests`. It is called for lock sets, but not for the locks
   // that a single mutation takes.
   bool is_observed(const std::vector<LockRequest>& requests) const;
@@ -259,14 +263,14 @@ class LockManager {
   bool may_be_orphan(const LockConflict& conflict) const;
   // The part of attempt() that follows LockStore::probe(): adds the locks to held_ and creates their tokens. store_
   // must not be null.
-  LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
+  LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner, CacheRefresh& refresh);
   // Repeats attempt() until it succeeds, fails with an error, times out or is interrupted. `outcome` is the conflict
   // that the first attempt has found, and `seen` is the value of changes_ before that attempt.
   // If several threads wait for the same lock of another process, only one of them polls it often: the thread that has
   // put the lock path into polled_. The others retry every 2 s, or as soon as that thread stops polling. If all of them
   // polled often, they would use up the connections that the rest of this process needs.
   LockOutcome retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
-                          LockOutcome outcome, uint64_t seen);
+                          CacheRefresh& refresh, LockOutcome outcome, uint64_t seen);
   // If this thread is polling the lock path `polled`, removes that path from polled_, so that another waiting thread
   // takes over the polling.
   void stop_polling(std::optional<std::string>& polled) RAGFS_REQUIRES(mutex_);
@@ -306,7 +310,7 @@ class LockManager {
   // Returns the owner ID of `owner_lock_set`, or the caller's, or a new one. Errors: invalid_argument; would_block.
   Result<std::string> owner_of(std::string_view owner_lock_set, const LockCaller& caller) RAGFS_REQUIRES(mutex_);
   // Registers a new lock set for locks that are already in held_.
-  LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
+  LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner, CacheRefresh refresh,
                            std::vector<std::string> adoptions = {}, const LockCaller& caller = {})
       RAGFS_EXCLUDES(mutex_);
   // Registers a new lock set for locks that were taken over from another holder. First makes the cache revalidate the

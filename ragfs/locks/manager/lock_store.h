@@ -13,6 +13,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "ragfs/base/latency_histogram.h"
@@ -32,10 +33,18 @@ struct CacheRefresh {
   // Revalidates the locked files before their holder reads them. It may instead leave that work to those reads, as it
   // does if only one file is locked.
   std::function<void()> revalidate;
+  // Ends the effect of `require_revalidation` for the lock of one path. Sends no request. The function may be empty. If
+  // it is never called, the files only need a revalidation that could have been saved.
+  std::function<void(std::string_view path)> end_for_path = {};
 
   void run() const {
     require_revalidation();
     revalidate();
+  }
+  // Call this when the holder has given up `requests`, or has not got them.
+  void end(const std::vector<LockRequest>& requests) const {
+    if (!end_for_path) return;
+    for (const LockRequest& request : requests) end_for_path(request.path);
   }
 };
 
