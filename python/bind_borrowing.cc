@@ -45,8 +45,9 @@ bool has_internal_component(const std::string& text) {
 }
 
 // Does for a borrowed lock set what the grant of our own does: it refuses a second writer if the locks are in memory,
-// and makes the cache revalidate the locked files.
-void prepare_borrowed_lock(const BoundClient& self, const std::vector<std::string>& paths) {
+// and makes the cache revalidate the locked files. Returns a function that ends this revalidation for one of `paths`.
+py::cpp_function prepare_borrowed_lock(const BoundClient& self, const std::vector<std::string>& paths) {
+  CacheRefresh refresh;
   const Result<void> prepared = without_gil([&]() -> Result<void> {
     const Instance& instance = self.client->instance();
     std::vector<LockRequest> requests;
@@ -56,10 +57,12 @@ void prepare_borrowed_lock(const BoundClient& self, const std::vector<std::strin
       if (Result<void> may_write = instance.acquire_writer_locks(*path, {}); !may_write) return may_write;
       requests.push_back({.path = path->text()});
     }
-    instance.refresh_of(requests).run();
+    refresh = instance.refresh_of(requests);
+    refresh.run();
     return {};
   });
   if (!prepared) throw_error(openviking::to_lock_error(prepared.error()));
+  return py::cpp_function([end = std::move(refresh.end_for_path)](const std::string& path) { end(path); });
 }
 
 }  // namespace

@@ -11,8 +11,8 @@ import json
 import posixpath
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 from . import _extension, _host
@@ -34,6 +34,13 @@ _RELEASES = ("pathlock_release", "pathlock_release_selected", "pathlock_abandon"
 class _Lease:
     value: dict[str, Any]  # as the lender has returned it
     renewed_s: float  # the time.monotonic() before the request that last confirmed the lease
+    # By locked path, the function that ends its mark in the cache. A mark whose function is dropped stays in effect.
+    marks: dict[str, Callable[[str], None]] = field(default_factory=dict)
+
+    def end_marks(self, still_held: Collection[str] = ()) -> None:
+        for path, end in self.marks.items():
+            if path not in still_held:
+                end(path)
 
 
 def _covers(held: Request, wanted: Request) -> bool:
@@ -114,10 +121,24 @@ class BorrowedLocks:
 
     def _forget_if_ended(self, name: str, args: tuple[Any, ...]) -> None:
         if name in _ENDS_LEASE and len(args) > 1:
-            self._leases.pop(args[1].get("lease_ref"), None)
+            self._forget(args[1].get("lease_ref"))
+        elif name == "pathlock_release_selected" and len(args) > 1:
+            lease = self._leases.get(args[1].get("lease_ref"))
+            if lease:
+                lease.end_marks(still_held=self._held_paths(lease))
+
+    def _forget(self, reference: str) -> None:
+        if lease := self._leases.pop(reference, None):
+            lease.end_marks()
+
+    def _held_paths(self, lease: _Lease) -> set[str]:
+        try:
+            return {request["path"] for request in self._coverage(lease.value)}
+        except ValueError:  # the lender has given the lease up
+            return set()
 
     def _release(self, lease: dict[str, Any]) -> None:
-        self._leases.pop(lease["lease_ref"], None)
+        self._forget(lease["lease_ref"])
         with _warning_if_release("pathlock_release"):
             self.client.call("pathlock_release", None, lease)
 
@@ -133,11 +154,12 @@ class BorrowedLocks:
         """Makes the holder of a new lock set see the present files, as our own locks do."""
         try:
             self._show_new_directories(lease)
-            self._native._prepare_borrowed_lock([request["path"] for request in self._coverage(lease)])
+            paths = [request["path"] for request in self._coverage(lease)]
+            marks = dict.fromkeys(paths, self._native._prepare_borrowed_lock(paths))
         except BaseException:
             self._release(lease)
             raise
-        self._leases[lease["lease_ref"]] = _Lease(lease, sent_s)
+        self._leases[lease["lease_ref"]] = _Lease(lease, sent_s, marks)
         return lease
 
     def _show_new_directories(self, lease: dict[str, Any]) -> None:

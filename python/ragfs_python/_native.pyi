@@ -1,6 +1,6 @@
 """Type stubs for the extension. It may change in any release; programs use the package around it."""
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypedDict
 
 _Context = dict[str, str] | None
@@ -63,7 +63,7 @@ class Client(metaclass=_Pybind11Type):
     def _normalize(self, path: str) -> str | None: ...
     @staticmethod
     def _is_internal(path: str) -> bool: ...
-    def _prepare_borrowed_lock(self, paths: Sequence[str]) -> None: ...
+    def _prepare_borrowed_lock(self, paths: Sequence[str]) -> Callable[[str], None]: ...
     def _try_read(
         self, path: str, offset: int = 0, size: int = -1, stream: bool = False, ctx: _Context = None
     ) -> bytes | None: ...

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "ragfs/base/exhaustion.h"
@@ -293,13 +294,19 @@ CacheRefresh Instance::refresh_of(const std::vector<LockRequest>& requests) cons
   for (const LockRequest& request : requests) {
     if (auto path = Path::parse(request.path); path && caching_) paths.push_back(*std::move(path));
   }
-  const auto require_revalidation = [this, paths] {
-    for (const Path& path : paths) cache()->require_revalidation_unless_watched(path);
+  const auto marks = std::make_shared<std::multimap<Path, std::vector<LockMark>>>();  // read-only after the grant
+  const auto require_revalidation = [this, paths, marks] {
+    for (const Path& path : paths) marks->emplace(path, cache()->require_revalidation_unless_watched(path));
   };
   const auto revalidate = [this, paths] {
     if (paths.size() > 1) cache()->revalidate(paths);
   };
-  return {require_revalidation, revalidate};
+  const auto end_for_path = [marks](std::string_view text) {
+    const Result<Path> path = Path::parse(text);
+    if (!path) return;
+    for (auto [at, end] = marks->equal_range(*path); at != end; ++at) std::ranges::for_each(at->second, &LockMark::end);
+  };
+  return {require_revalidation, revalidate, end_for_path};
 }
 
 std::vector<MountStatus> Instance::mounts() const { return mounts_.statuses(); }

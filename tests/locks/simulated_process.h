@@ -209,16 +209,21 @@ struct SimulatedProcess {
   CacheRefresh refresh_of(const std::vector<LockRequest>& requests) {
     std::vector<Path> paths;
     for (const LockRequest& request : requests) paths.push_back(*Path::parse(key_of_path(request.path)));
-    const auto require_revalidation = [this, paths] {
+    const auto marks = std::make_shared<std::multimap<std::string, LockMark>>();
+    const auto require_revalidation = [this, paths, marks] {
       if (!cache->enabled()) return;
-      for (const Path& path : paths) cache->require_revalidation_of_contents(path);
+      for (const Path& path : paths) marks->emplace(path.text(), cache->require_revalidation_of_contents(path));
     };
     const auto revalidate = [this, paths] {
       const std::vector<PathView> files(paths.begin(), paths.end());
       if (cache->enabled() && files.size() > 1) cache->revalidate(Context(), files);
       read_ahead();
     };
-    return {require_revalidation, revalidate};
+    const auto end_for_path = [marks](std::string_view path) {
+      const Path key = *Path::parse(key_of_path(path));
+      for (auto [at, end] = marks->equal_range(key.text()); at != end; ++at) at->second.end();
+    };
+    return {require_revalidation, revalidate, end_for_path};
   }
 
   const std::shared_ptr<SimulatedBucket> bucket;

@@ -172,7 +172,7 @@ bool ReplyChecker::renew_or_mark(const Context& ctx, const CachePath& target, co
                                  const ReadStart& start, const Reply& reply) {
   if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start, ObjectKind::file)) return true;
   if (reply.finding == Finding::nothing) return false;
-  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) {
+  if (!target.is_valid_without_locks(start.stamp)) {
     const bool has_other_version = reply.version_hash != 0 && reply.version_hash != hash64(entry.envelope.info.version);
     if (has_other_version || reply.finding == Finding::absent) outside_.defer(target, entry);
     return false;
@@ -192,8 +192,7 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
   Result<SharedListing> listing = core_.fills().read_dir(ctx, mount_, target);
   // Do not compare the new listing with the cache if the directory was mutated during the read. Mutations inside its
   // subdirectories are an exception: the fill stores the listing despite them, so the listing must be compared too.
-  const bool is_comparable =
-      target.check_path(start) == Validity::valid || (listing && may_pass_recheck(target, start));
+  const bool is_comparable = target.is_valid_without_locks(start) || (listing && may_pass_recheck(target, start));
   if (!is_comparable) return listing;
 
   Objects stale;
@@ -218,7 +217,8 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
 std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& at, ObjectKind kind,
                                            Reach reach) const {
   std::optional<CacheHit> entry = core_.reader().peek(at, kind, reach, ctx.deadline);
-  if (entry && entry->validity == Validity::unconfirmed) entry.reset();
+  const bool is_unconfirmed = entry && entry->validity == Validity::unconfirmed;
+  if (is_unconfirmed && !at.is_valid_without_locks(stamp_of(entry->envelope.info))) entry.reset();
   return entry;
 }
 
@@ -226,7 +226,7 @@ void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Re
   if (reply.start.epoch == 0 || reply.finding == Finding::nothing) return;
   // Do not compare the reply with the cache if the path was mutated during the backend call. Each of its entries is
   // then either invalid already or possibly newer than the reply.
-  if (target.check_path(reply.start) != Validity::valid) return;
+  if (!target.is_valid_without_locks(reply.start)) return;
   Objects stale;
   if (const auto file = core_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
     compare_file(ctx, target, reply, *file, stale);
@@ -305,7 +305,9 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   const std::optional<ListingView> view = ListingView::parse(cached.envelope.payload);
   if (!view) return;
   std::vector<Path> changed = changed_children(target.path, *view, entries);
-  if (target.check_path(start) != Validity::valid) outside_.erase_mutated(changed, start);
+  if (!target.is_valid_without_locks(start)) {
+    std::erase_if(changed, [&](const Path& child) { return !mount_.cache_path(child).is_valid_without_locks(start); });
+  }
   if (changed.empty()) return;
   for (const Path& child : changed) {
     if (view->find(child.view().name())) stale.push_back(target.backend->object_id(child, ObjectKind::subtree));

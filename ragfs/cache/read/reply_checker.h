@@ -85,8 +85,8 @@ class ReplyChecker {
   // Call this before the backend call. Returns the current stamp and time. The stamp is empty if the reply need not be
   // compared with the cache.
   ReadStart begin(const Context& ctx, const CachePath& target) const;
-  // Returns the cached entry if the log shows that it is valid, even if its age requires a revalidation. An entry whose
-  // TTL has expired is not returned.
+  // Returns the cached entry if the log shows that it is valid, even if its age or a lock requires a revalidation. An
+  // entry whose TTL has expired is not returned.
   std::optional<CacheHit> peek(const Context& ctx, const CachePath& at, ObjectKind kind, Reach reach) const;
   void compare(const Context& ctx, const CachePath& target, const Reply& reply);
   void compare_file(const Context& ctx, const CachePath& target, const Reply& reply, const CacheHit& entry,

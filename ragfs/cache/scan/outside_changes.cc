@@ -42,13 +42,6 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
 
 void OutsideChanges::require_revalidation(PathView path) { mark(path, /*with_subtree=*/true); }
 
-void OutsideChanges::require_revalidation_of_contents(PathView path) {
-  MutationPlan plan(*mount_.identity(), mount_.backend().traits());
-  plan.affect_subtree(path);
-  plan.declare_no_removal();
-  mount_.identity()->coordinator->require_revalidation(plan.log_objects());
-}
-
 std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const CacheHit& entry, Stamp start,
                                               std::vector<Path> changed, Deadline deadline) const {
   if (!mount_.ages().is_exclusive() || entry.validity == Validity::unconfirmed) return {};

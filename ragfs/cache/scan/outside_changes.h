@@ -31,9 +31,6 @@ class OutsideChanges {
   bool on_event(PathView path, bool is_directory, bool renamed_into_place);
   // Makes later reads revalidate every entry at and below `path`, and read the listings above `path` again.
   void require_revalidation(PathView path);
-  // Like require_revalidation(), but assumes that the directories above `path` still exist. In an object store, the
-  // listings above the parent of `path` can then be used again without a request (listing_recheck.h).
-  void require_revalidation_of_contents(PathView path);
 
   // Decides which differences between the cache and the backend are outside changes. Call it when a backend read that
   // began at the stamp `start` contradicts `entry`, the cached entry of `target`. `changed` has the paths that differ:

@@ -296,12 +296,14 @@ void CacheManager::revalidate(const std::vector<Path>& paths) {
   }
 }
 
-void CacheManager::require_revalidation_unless_watched(PathView path) {
-  (void)for_each_mount(mounts(), path, [](const ManagedMount& mount, PathView relative) -> Result<void> {
+std::vector<LockMark> CacheManager::require_revalidation_unless_watched(PathView path) {
+  std::vector<LockMark> marks;
+  (void)for_each_mount(mounts(), path, [&](const ManagedMount& mount, PathView relative) -> Result<void> {
     if (mount.uses_cache && !mount.file_system->is_watched())
-      mount.file_system->cache()->require_revalidation_of_contents(relative);
+      marks.push_back(mount.file_system->cache()->require_revalidation_of_contents(relative));
     return {};
   });
+  return marks;
 }
 
 bool CacheManager::checks_content(PathView mount_path, PathView path) const {

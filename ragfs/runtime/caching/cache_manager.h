@@ -26,6 +26,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
+#include "ragfs/coordination/lock_mark.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
 #include "ragfs/provider.h"
@@ -80,7 +81,8 @@ class CacheManager {
   // that the caller also sees changes that a program without the invalidation log has made to the locked files. They
   // take absolute paths in the mount table.
   // Makes this process revalidate its entries at and below `path` once, unless a watcher reports their changes.
-  void require_revalidation_unless_watched(PathView path);
+  // Returns the marks of the mounts concerned.
+  std::vector<LockMark> require_revalidation_unless_watched(PathView path);
   // Returns MountCacheState::checks_content() for `path`, which is relative to the mount at `mount_path`.
   bool checks_content(PathView mount_path, PathView path) const;
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
