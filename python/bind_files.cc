@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "python/bind.h"
+#include "python/bind_requests.h"
 #include "python/skipped.h"
 #include "ragfs/runtime/tree/index_guard.h"
 
@@ -373,6 +374,7 @@ void bind_files(ClientClass& type) {
   bind_listings(type);
   bind_batches(type);
   raise_returned_exceptions(type);
+  bind_requests(type);
 }
 
 }  // namespace ragfs::python

@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
-from . import _host, _lender, _plan, _verdict
+from . import _host, _lender, _plan, _requests, _verdict
 from ._inline import run_method
 from ._lender import Arguments, Mount
 from ._methods import FileMethods, LockMethods
@@ -67,6 +67,9 @@ class RAGFSBindingClient(FileMethods, LockMethods):
         self._routes = Routes(RAGFSBindingClient, self._arguments, plan)
         self._native, self._calls = self._routes.native, self._routes.calls
         vars(self).update(self._routes.passed_through)
+        if _host.is_active():
+            self._calls = _requests.within_requests(self._calls)
+            vars(self).update(_requests.wrap_unknown(self._routes.passed_through))
         if plan.unknown:
             _host.log.warning("%s", plan.line())
         elif plan.release:

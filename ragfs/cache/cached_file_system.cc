@@ -132,6 +132,7 @@ void CachedFileSystem::warm_in_background() {
 
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
   reads_.stop_listings();
+  reads_.early_checker().stop();
   blocks_->stop();
   if (scanner_) scanner_->stop();
   if (checker_) checker_->request_stop();

@@ -60,17 +60,17 @@ class CachedFileSystem final : public FileSystem {
   bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
     return reads_.try_not_found(ctx, path, call);
   }
-  Result<bool> exists(const Context& ctx, PathView path) override { return reads_.exists(ctx, path); }
+  Result<bool> exists(const Context& ctx, PathView path) override { return as_new(reads_.exists(ctx, path)); }
 
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
-    return batches_.read_many(ctx, paths);
+    return as_new(batches_.read_many(ctx, paths));
   }
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override {
-    return batches_.stat_many(ctx, paths);
+    return as_new(batches_.stat_many(ctx, paths));
   }
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override {
-    return batches_.read_dir_many(ctx, paths);
+    return as_new(batches_.read_dir_many(ctx, paths));
   }
 
   // Lists the subtree in the backend if the call bypasses the cache, and otherwise returns no listings. A traversal
@@ -78,21 +78,24 @@ class CachedFileSystem final : public FileSystem {
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
     if (!ctx.bypass.cache) return std::vector<DirectoryListing>();
-    return mount_.backend().read_dirs_below(ctx, path, range);
+    return as_new(mount_.backend().read_dirs_below(ctx, path, range));
   }
 
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override {
-    return walker_.tree(ctx, path, options);
+    mount_.on_listed(path);
+    return as_new(walker_.tree(ctx, path, options));
   }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
-    return walker_.try_tree(ctx, path, options, sink);
+    mount_.on_listed(path);
+    return as_new(walker_.try_tree(ctx, path, options, sink));
   }
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override {
-    return walker_.glob(ctx, path, pattern, options);
+    mount_.on_listed(path);
+    return as_new(walker_.glob(ctx, path, pattern, options));
   }
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override {
-    return walker_.grep(ctx, path, options, sink);
+    return as_new(walker_.grep(ctx, path, options, sink));
   }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return writes_.create(ctx, path); }
@@ -158,7 +161,7 @@ class CachedFileSystem final : public FileSystem {
     return backend_->read_internal_dir(ctx, path, options);
   }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
-    return replies_.version(ctx, mount_.cache_path(path));
+    return as_new(replies_.version(ctx, mount_.cache_path(path)));
   }
   Result<Path> resolve(const Context& ctx, PathView path) override { return backend_->resolve(ctx, path); }
 
@@ -214,6 +217,11 @@ class CachedFileSystem final : public FileSystem {
   LatencySnapshot content_checks() const { return mount_.check_latency().snapshot(); }
 
  private:
+  template <typename T>
+  T as_new(T result) {
+    return reads_.early_checker().as_new(std::move(result));
+  }
+
   const std::shared_ptr<FileSystem> backend_;
   const std::shared_ptr<CacheCore> core_;
   MountCacheState mount_;

@@ -46,6 +46,7 @@ Result<void> MountCacheConfig::validate() const {
 MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& config, BackendRegistry& backends,
                                  const CacheClock& clock, bool tracks_hot_keys)
     : backend_(backend),
+      mount_path_(PathView::from_normal(config.mount_path)),
       object_store_(config.object_locks),
       clock_(clock),
       identity_(backends.attach(identity_of(config, backend), config.use)),
@@ -66,6 +67,27 @@ MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& co
       confirmations_(backend, ages_, max_confirmation_slots(config), config.checks_access) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
   if (config.enabled && config.exclusive) identity_->coordinator->set_idle_timeout_ms(Scanner::kInUseMs);
+}
+
+void MountCacheState::on_listed(PathView directory) const {
+  ClientRequest* const caller = request();
+  if (caller == nullptr) return;
+  if (const Result<Path> absolute = Path::concat(mount_path_, directory)) caller->on_listing(*absolute);
+}
+
+bool MountCacheState::is_exempt(PathView abstract) const {
+  const ClientRequest* const caller = request();
+  if (caller == nullptr) return false;
+  const Result<Path> directory = Path::concat(mount_path_, abstract.parent());
+  return directory && caller->exempts_abstract_of(*directory);
+}
+
+// The request knows which locks it has taken, but only the lock manager knows whether they are still held.
+bool MountCacheState::is_locked_by_caller(PathView path) const {
+  const ClientRequest* const caller = request();
+  if (caller == nullptr || !is_in_lock_set_) return false;
+  const Result<Path> absolute = Path::concat(mount_path_, path);
+  return absolute && caller->holds_lock_of(*absolute) && is_in_lock_set_(path);
 }
 
 void MountCacheState::report_cached(PathView path, ObjectKind kind) const {

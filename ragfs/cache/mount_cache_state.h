@@ -23,6 +23,7 @@
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/hard_link_check.h"
 #include "ragfs/cache/policy.h"
+#include "ragfs/cache/read/client_request.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/key_lister.h"
@@ -135,14 +136,20 @@ class MountCacheState {
 
   // The rules for the age of entries, which limit how long a change by another program stays unnoticed.
   const AgePolicy& ages() const { return ages_; }
-  // True if a read of `path` needs a recent check of its content, and a stat one of its absence. The summaries need
-  // none, because they are derived from other files, and one request of OpenViking reads many of them.
-  bool checks_content(PathView path) const {
-    return content_age_ns_.has_value() && path.name() != ".abstract.md" && path.name() != ".overview.md";
-  }
+  // True if the mount's reads need a recent check of a file's content, and its stats one of an absence.
+  bool checks_content() const { return content_age_ns_.has_value(); }
+  // Likewise for one call of this thread. Only an abstract can be exempt, because OpenViking reads one for each entry
+  // of a listing; see ClientRequest.
+  bool checks_content(PathView path) const { return checks_content() && !(is_abstract(path) && is_exempt(path)); }
+  static bool is_abstract(PathView path) { return path.name() == ".abstract.md"; }
+  // The request or job of the calling thread. It is nullptr if there is none, or if the mount checks no content.
+  ClientRequest* request() const { return checks_content() ? RequestScope::current() : nullptr; }
+  // Tells that request, if there is one, that it has listed `directory`.
+  void on_listed(PathView directory) const;
   // How long such a check lasts. Requires checks_content().
   int64_t content_age_ns() const { return content_age_ns_.value_or(0); }
-  bool is_in_lock_set(PathView path) const { return is_in_lock_set_ && is_in_lock_set_(path); }
+  // True if that request holds a lock set that covers `path`.
+  bool is_locked_by_caller(PathView path) const;
   // True if a listing that was read at `listed_at_ns` (CacheClock::now_ns()) is recent enough to prove that `path` is
   // absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
@@ -191,7 +198,10 @@ class MountCacheState {
   LatencyHistogram& check_latency() const { return check_latency_; }
 
  private:
+  bool is_exempt(PathView abstract) const;
+
   FileSystem& backend_;
+  const Path mount_path_;
   const std::shared_ptr<ObjectLockSupport> object_store_;
   const CacheClock& clock_;
   const std::shared_ptr<BackendCacheState> identity_;

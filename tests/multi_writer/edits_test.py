@@ -202,9 +202,14 @@ def test_only_a_cached_absence_is_checked_and_in_one_round(watched):
     with default_node(watched.tree, cache=QUIET) as node:
         node.call("write", "/local/first", b"creates the epoch")
         assert requests_of("missing") == ["LIST 200"]
-        assert requests_of("note.md") == requests_of(".abstract.md") == []
+        assert requests_of("note.md") == []
         watched.on_request = hold_until_both_have_arrived
-        assert requests_of("missing") == requests_of("other/deep") == ["GET 404", "LIST 200"]
+        assert (
+            requests_of("missing")
+            == requests_of("other/deep")
+            == requests_of(".abstract.md")
+            == ["GET 404", "LIST 200"]
+        )
     watched.on_request = lambda request, forward: forward(request)
     with Node(watched.tree, cache=QUIET) as node:  # has content_revalidate_ms
         node.names("/local/notes")
@@ -265,27 +270,6 @@ def test_a_failed_check_is_an_error_but_a_denied_one_uses_a_new_listing(watched)
             watched.on_request = lambda request, forward: reply
             with pytest.raises(RuntimeError, match=error):
                 exists(node, "/local/notes/missing")
-
-
-@pytest.mark.integration
-def test_the_check_of_a_stat_lasts_under_its_lock_set_but_that_of_a_read_shows_no_directory(watched):
-    def is_checked_once() -> bool:
-        """The second stat must follow the first within two seconds."""
-        assert not exists(node, "/local/notes/new")
-        return watched.replies_during(lambda: exists(node, "/local/notes/new", "stat_async")) == []
-
-    with default_node(watched.tree, cache=QUIET) as node:
-        node.call("write", NOTE, b"text")
-        lease = node.call("pathlock_acquire_tree", {}, "/local/notes")
-        node.names("/local/notes")
-        watched.create("/local/notes/directory/file", b"new")
-        with contextlib.suppress(RuntimeError):  # without the epoch lease, the read finds the directory itself
-            node.content("/local/notes/directory")
-        assert exists(node, "/local/notes/directory")
-        assert wait_until(is_checked_once)
-        node.call("pathlock_release", {}, lease)
-        watched.create("/local/notes/new", b"new")
-        assert exists(node, "/local/notes/new")
 
 
 @pytest.mark.integration
@@ -390,49 +374,33 @@ def test_a_batch_sends_its_checks_together_and_a_later_read_does_not_share_them(
 
 
 @storages("sqlite")
-def test_summaries_listings_and_grep_need_no_check(other):
+def test_listings_and_grep_need_no_check_but_summaries_do(other):
     summaries = ["/local/notes/.abstract.md", "/local/notes/.overview.md"]
     with default_node(other.tree) as node:
         for path in (NOTE, *summaries):
             node.call("write", path, b"old")
         for _ in ("may miss", "hits"):
             misses = node.call("cache_stats")["misses"]
-            assert node.call("read_many", summaries) == [node.content(summaries[0])] * 2
             assert node.call("stat", NOTE)["size"] == 3 and "note.md" in node.names("/local/notes")
             assert node.call("grep", "/local/notes", "old", True)["matches"]
         assert node.call("cache_stats")["misses"] == misses
+        for path in summaries:
+            assert node.content(path) == b"old"
+            other.write(path, b"new")
+            assert node.content(path) == b"new"
 
 
 @storages("s3", "sqlite")
-@pytest.mark.parametrize(
-    "method, locked",
-    [
-        ("pathlock_acquire_exact", NOTE),
-        ("pathlock_acquire_tree", "/local/notes"),
-        ("pathlock_acquire_exact", "/local/notes"),  # as OpenViking locks a session
-    ],
-)
-def test_a_check_lasts_for_two_seconds_under_its_lock_set(other, method, locked):
-    def is_trusted_after(action, content: bytes) -> bool:
-        """The read must follow `action` within two seconds. It also needs the epoch lease, but does not wait for it."""
-        return wait_until(lambda: (action(), node.is_hit(NOTE, content))[1])
-
+def test_outside_a_request_of_openviking_a_lock_set_saves_no_check(other):
+    """Nothing shows that the reader is the holder. tests/upstream/outside_edits_test.py has the other case."""
     with default_node(other.tree) as node:
         node.call("write", NOTE, b"old")
-        other.write(NOTE, b"before")
-        lease = node.call(method, {}, locked)
-        assert node.content(NOTE) == b"before"
-        assert is_trusted_after(lambda: node.content(NOTE), b"before")
-        covers_file = locked == NOTE or "tree" in method
-        write = {"path": NOTE, "data": b"written", "ctx": {"lease_ref": lease["lease_ref"]} if covers_file else {}}
-        assert is_trusted_after(lambda: node.call("with_keywords", "write", write), b"written")
-        other.write(NOTE, b"during")
-        if locked == NOTE:
-            time.sleep(2)
-            assert node.content(NOTE) == b"during"
-        node.call("pathlock_release", {}, lease)
-        other.write(NOTE, b"after")
-        assert node.content(NOTE) == b"after"
+        node.call("pathlock_acquire_tree", {}, "/local/notes")
+        assert node.content(NOTE) == b"old" and "new" not in node.names("/local/notes")
+        assert not exists(node, "/local/notes/new")
+        other.write(NOTE, b"new")
+        other.create("/local/notes/new", b"new")
+        assert node.content(NOTE) == b"new" and exists(node, "/local/notes/new")
 
 
 @storages("sqlite")

@@ -41,10 +41,12 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
             server.fetch(f"/api/v1/{route}?path=/{directory}")
             assert gathered.wait(60), sent
             assert wait_until(lambda: counter(server, "prefetch_filled") == filled + len(names))
+            assert sorted(sent.of("GET", ".md")) == sorted(f"/tree/some/prefix/{name}" for name in names)
+            transferred = counter(server, "bytes_from_backend")
             for name in names:
                 assert server.fetch(f"/api/v1/files?path=/{name}") == name
-            assert sorted(sent.of("GET", ".md")) == sorted(f"/tree/some/prefix/{name}" for name in names)
-        sent.clear()
+            assert counter(server, "bytes_from_backend") == transferred, "the reads only check the abstracts"
+            sent.clear()
         assert server.fetch("/api/v1/files?path=/tree/page.md") == "page"
         assert [path for _, path, _ in sent if not path.endswith(("epoch", "health"))] == [
             "/tree/some/prefix/tree/page.md"

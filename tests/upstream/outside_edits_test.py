@@ -1,20 +1,27 @@
 """The real openviking-server with default settings of the storage, on a bucket that other programs write too."""
 
+import contextlib
+import http.client
 import json
+import random
+import threading
 import time
+from collections.abc import Callable
 
 import pytest
 
 from harness import fake_models
+from harness.context_history import ContextHistory
 from harness.fake_models import FakeModels
 from harness.levels import full
 from harness.nodes import Node, new_s3_tree
-from harness.openviking_environment import Environment
+from harness.openviking_environment import RELEASE, Environment
 from harness.openviking_server import Api, Server, s3_storage
 from harness.production_guide import GATEWAY_HEADERS
-from harness.s3_deployed import objects_below, put_objects
-from harness.s3_proxy import DENIED, S3Proxy
+from harness.s3_deployed import objects_below, put_objects, send
+from harness.s3_proxy import DENIED, Request, S3Proxy, empty_reply, endpoint
 from harness.s3_servers import KEY, SECRET, running_minio
+from harness.support import FULL, ROOT, stress_seed, wait_until
 
 pytestmark = pytest.mark.integration  # without the mark slow, the cases share one process and one server
 
@@ -23,6 +30,7 @@ ACCOUNT = f"{PREFIX}/default"
 # OpenViking refuses ovpacks unless it has a key.
 AUTHENTICATION = {"auth_mode": "trusted", "root_api_key": GATEWAY_HEADERS["X-API-Key"]}
 HEADERS = GATEWAY_HEADERS | {"X-OpenViking-Role": "admin"}
+MCP_HEADERS = HEADERS | {"Accept": "application/json, text/event-stream"}
 
 
 @pytest.fixture(scope="module")
@@ -32,19 +40,24 @@ def store():
 
 
 class Proxy(S3Proxy):
-    """Denies the first DELETE of each lock file that has DENIED_NAME in its path."""
+    """Denies the first DELETE of each lock file that has DENIED_NAME in its path.
+
+    A test may replace `before_get`, which runs before each GET of a key is forwarded.
+    """
 
     DENIED_NAME = "denied_release"
 
     def __init__(self, store: str):
         super().__init__(store, self._handle)
-        self.denied = set()
+        self.denied, self.before_get = set(), lambda request: None
 
     def _handle(self, request, forward):
         is_release = request.method == "DELETE" and "ovlock" in request.path
         if is_release and self.DENIED_NAME in request.path and request.path not in self.denied:
             self.denied.add(request.path)
             return DENIED
+        if request.method == "GET" and not request.query:
+            self.before_get(request)
         return forward(request)
 
 
@@ -62,7 +75,7 @@ def server(proxy, tmp_path_factory):
     with FakeModels() as models:
         settings = {"storage": s3_storage(proxy.url, KEY, SECRET, PREFIX), "server": AUTHENTICATION} | models.settings()
         with Server(environment, folder / "server", settings) as started:
-            started.headers = HEADERS
+            started.headers, started.launcher = HEADERS, [ROOT / "tests/harness/scripted_requests.py"]
             started.start()
             yield started
 
@@ -72,12 +85,14 @@ def write(api: Api, uri: str, text: str) -> None:
     api.wait_for_queues()
 
 
+def tool_call(name: str, **arguments) -> dict:
+    return {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": name, "arguments": arguments}}
+
+
 def edit(api: Api, uri: str, old: str, new: str) -> str:
     """Calls the MCP tool, and returns its reply."""
-    tool = {"name": "edit", "arguments": {"uri": uri, "old_string": old, "new_string": new, "wait": True}}
-    body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": tool}
-    client = Api(api.port, HEADERS | {"Accept": "application/json, text/event-stream"})
-    return client.request("POST", "/mcp", body)[1].decode()
+    body = tool_call("edit", uri=uri, old_string=old, new_string=new, wait=True)
+    return Api(api.port, MCP_HEADERS).request("POST", "/mcp", body)[1].decode()
 
 
 def read(api: Api, name: str) -> str:
@@ -231,3 +246,257 @@ def test_memory_extraction_keeps_the_line(server, store, monkeypatch):
     put_objects(store, {f"{ACCOUNT}/{profile}": "Added outside\n" + stored(store, profile)})
     commit("I live at the coast.")
     assert f"Commit {len(programs) - 1}" in stored(store, profile) and "Added outside" in stored(store, profile)
+
+
+# --- The calls of one request ---
+
+
+def script(api: Api, *steps) -> list:
+    """Runs the steps of scripted_requests.py in one request. The server calls back for a step that is a function."""
+    callbacks = []
+
+    def as_step(function: Callable[[], object]) -> list[str]:
+        callbacks.append(function)
+        return ["visit", f"{url}/{len(callbacks) - 1}"]
+
+    with endpoint(lambda request: (callbacks[int(request.path[1:])](), empty_reply(200))[1]) as url:
+        status, text = api.request("POST", "/script", json.dumps(steps, default=as_step).encode())
+    assert status == 200, text
+    return json.loads(text)
+
+
+class Files:
+    """A new directory with files that the server has read. `names` are relative to it."""
+
+    def __init__(self, server: Server, store: str, *names: str):
+        self.name, self._store = f"resources/d{time.monotonic_ns()}", store
+        self.put(*names, text="old")
+        assert script(server, *map(self.read, names)) == ["old"] * len(names)
+
+    def path(self, name: str = "") -> str:
+        return f"/local/default/{self.name}/{name}".rstrip("/")
+
+    def read(self, name: str, *flags: str) -> list[str]:
+        return ["read", self.path(name), *flags]
+
+    def put(self, *names: str, text: str = "new") -> None:
+        put_objects(self._store, {f"{ACCOUNT}/{self.name}/{name}": text for name in names})
+
+    def remove(self, name: str) -> None:
+        assert send(self._store, Request("DELETE", f"/tree/{ACCOUNT}/{self.name}/{name}", {}, {}))[0] == 204
+
+
+def test_the_checks_of_a_request_are_sent_together(server, store, proxy, monkeypatch):
+    def wait_for_the_others(request: Request) -> None:
+        if files.name in request.path:
+            with contextlib.suppress(threading.BrokenBarrierError):
+                together.wait(10)
+
+    def sends_each_once() -> bool:
+        """The request must end within two seconds."""
+        together.reset()
+        proxy.requests.clear()
+        assert script(server, *steps) == ["old", "old", "AGFSNotFoundError", "old"]
+        return not together.broken and sum(files.name in request.path for request in proxy.requests) == 4
+
+    files, together = Files(server, store, "a", "b"), threading.Barrier(4)
+    steps = [*map(files.read, ["a", "b", "missing", "b"]), ["call", "stat", files.path("absent")]]
+    for _ in range(2):
+        script(server, ["call", "ls", files.path()], *steps)
+    (before,) = script(server, ["counters"])
+    monkeypatch.setattr(proxy, "before_get", wait_for_the_others)
+    assert wait_until(sends_each_once)
+    (after,) = script(server, ["counters"])
+    assert all(after[name] >= before[name] + 3 for name in ("early_check", "early_check_used"))
+
+
+def test_a_request_reuses_its_check_until_it_has_a_reason_not_to(server, store):
+    def second_read(steps_of: Callable[[Files], list], *flags: str) -> str:
+        files = Files(server, store, "file", "other")
+        steps = [files.read("file"), lambda: files.put("file"), *steps_of(files), files.read("file", *flags)]
+        return script(server, *steps)[-1]
+
+    assert wait_until(lambda: second_read(lambda files: [files.read("other")]) == "old")
+    reasons = {
+        "content": lambda files: [lambda: files.put("other"), files.read("other")],
+        "content that another request has loaded": lambda files: [
+            lambda: (files.put("other"), script(server, files.read("other"))),
+            files.read("other"),
+        ],
+        "absence": lambda files: [lambda: files.remove("other"), files.read("other")],
+        "stat": lambda files: [lambda: files.put("sub/new"), ["call", "stat", files.path("sub")]],
+        "listing": lambda files: [["call", "ls", files.path()]],
+        "search": lambda files: [["call", "grep", files.path("other"), "old"]],
+        "lock": lambda files: [["lock", files.path("other"), "exact"], ["unlock"]],
+        "write": lambda files: [["write", files.path("other")]],
+        "time": lambda files: [lambda: time.sleep(2)],
+    }
+    assert [reason for reason, steps_of in reasons.items() if second_read(steps_of) != "new"] == []
+    assert [second_read(lambda files: [], flag) for flag in ("refresh", "bypass_cache")] == ["new", "new"]
+
+
+def test_the_check_of_a_read_does_not_hide_a_directory_from_a_stat(server, store):
+    files = Files(server, store, "file")
+    script(server, ["call", "ls", files.path()], files.read("directory"))
+    files.put("directory/file")
+    steps = [files.read("directory"), ["is_directory", files.path("directory")]]
+    assert script(server, *steps)[-1] is True
+
+
+def exchange(connection: http.client.HTTPConnection, path: str, body: object) -> str:
+    connection.request(
+        "POST", path, json.dumps(body), MCP_HEADERS | {"Content-Type": "application/json", "X-Request-ID": "1"}
+    )
+    return connection.getresponse().read().decode()
+
+
+def as_websocket(connection: http.client.HTTPConnection) -> Callable[[list], list]:
+    """Upgrades the connection, and returns a function that runs a script of less than 126 bytes."""
+
+    def run(steps: list) -> list:
+        message = json.dumps(steps).encode()
+        connection.sock.sendall(bytes([0x81, 0x80 | len(message), 0, 0, 0, 0]) + message)
+        return json.loads(replies.read(replies.read(2)[1]))
+
+    headers = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nX-Request-ID: 1\r\n"
+    key = "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+    connection.sock.sendall(f"GET /script HTTP/1.1\r\nHost: localhost\r\n{headers}{key}\r\n".encode())
+    replies = connection.sock.makefile("rb")
+    assert b" 101 " in replies.readline()
+    while replies.readline().strip():
+        pass
+    return run
+
+
+def test_two_requests_are_never_taken_for_one(server, store):
+    """All of them have the same ID and one connection."""
+
+    def assert_each_sees_the_present(read_file: Callable[[], object]) -> None:
+        for number in range(3):
+            files.put("file", text=(text := f"text{time.monotonic_ns()}"))
+            assert text in str(read_file()) and text in str(read_file()), number
+
+    def read_in_a_task_of_an_ended_request() -> str:
+        exchange(connection, "/script", [files.read("file"), ["postpone", [files.read("file")]]])
+        files.put("file", text="later")
+        return exchange(connection, "/script", [["resume"]])
+
+    files = Files(server, store, "file")
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)) as connection:
+        assert_each_sees_the_present(lambda: exchange(connection, "/script", [files.read("file")]))
+        mcp_read = tool_call("read", uris=[f"viking://{files.name}/file"])
+        assert_each_sees_the_present(lambda: exchange(connection, "/mcp", mcp_read))
+        assert "later" in read_in_a_task_of_an_ended_request()
+        run = as_websocket(connection)
+        assert_each_sees_the_present(lambda: run([files.read("file")]))
+    steps = [files.read("file"), lambda: files.put("file"), files.read("file")]
+    for is_job in (False, True):
+        files.put("file", text="old")
+        assert script(server, ["detached", is_job, [files.read("file"), *steps]]) == [["old", "old", "new"]]
+
+
+@pytest.mark.parametrize("locked, kind", [("file", "exact"), ("", "tree"), ("", "exact")])  # the last as for a session
+def test_only_the_holder_of_a_lock_reuses_a_check(server, store, locked, kind):
+    def reads_under_the_lock(is_job: bool, *between) -> str:
+        files = Files(server, store, "file")
+        files.put("file", text="before")
+        read_file, others = files.read("file"), []
+        steps = [["lock", files.path(locked), kind], read_file, lambda: files.put("file"), *between, read_file]
+        steps += [lambda: others.extend(script(server, read_file)), ["unlock"]]
+        steps += [lambda: files.put("file", text="after"), read_file]
+        results = script(server, ["detached", True, steps])[0] if is_job else script(server, *steps)
+        assert (results[0], others, results[2]) == ("before", ["new"], "after")
+        return results[1]
+
+    assert wait_until(lambda: reads_under_the_lock(is_job=False) == "before")
+    assert wait_until(lambda: reads_under_the_lock(is_job=True) == "before")
+    if locked:
+        assert reads_under_the_lock(False, lambda: time.sleep(2)) == "new"
+
+
+def test_only_an_abstract_below_a_listing_or_in_a_job_needs_no_check(server, store):
+    def reads_after(steps_of: Callable[[Files], list], is_job: bool | None = None) -> list[str]:
+        files = Files(server, store, *names)
+        files.put(*names)
+        steps = [*steps_of(files), *map(files.read, names)]
+        return script(server, *steps) if is_job is None else script(server, ["detached", is_job, steps])[0]
+
+    def listing(files: Files) -> list:
+        return [["call", "ls", files.path()]]
+
+    names = ["sub/.abstract.md", "sub/.overview.md", ".abstract.md"]
+    assert reads_after(listing) == ["old", "new", "new"]
+    assert reads_after(lambda files: [], is_job=True) == ["old", "new", "old"]
+    assert reads_after(lambda files: []) == reads_after(listing, is_job=False) == ["new"] * 3
+
+
+def test_a_repeated_listing_needs_no_request(server, store, proxy):
+    def requests_of(work: Callable[[], object]) -> list:
+        proxy.requests.clear()
+        assert "Listed abstract" in str(work())
+        return [request for request in proxy.requests if files.name in request.path]
+
+    files, mcp = Files(server, store, "sub/file"), Api(server.port, MCP_HEADERS)
+    files.put("sub/.abstract.md", text="Listed abstract")
+    uri = f"viking://{files.name}"
+    for work in (
+        lambda: server.call("GET", "fs/ls", uri=uri, output="agent"),
+        lambda: server.call("GET", "fs/tree", uri=uri, output="agent"),
+        lambda: mcp.request("POST", "/mcp", tool_call("tree", uri=uri, include_abstract=True)),
+    ):
+        assert wait_until(lambda: requests_of(work) == [])
+
+
+@pytest.mark.parametrize("summary", [".overview.md", ".abstract.md"])
+def test_an_edit_of_a_summary_keeps_the_line(server, store, summary):
+    """Before 0.6.0, a client can only read a summary."""
+
+    def add_line(line: str) -> None:
+        mcp.request("POST", "/mcp", tool_call("tree", uri="viking://resources/summaries", include_abstract=True))
+        assert "generated" in read(server, name)
+        put_objects(store, {f"{ACCOUNT}/{name}": f"{stored(store, name)}\n{line}\n"})
+
+    directory, mcp = f"resources/summaries/{summary[1:-3]}", Api(server.port, MCP_HEADERS)
+    write(server, f"viking://{directory}/page.md", "Text.")
+    name = f"{directory}/{summary}"
+    add_line("first line")
+    assert "first line" in read(server, name)
+    if RELEASE >= (0, 6, 0):
+        add_line("second line")
+        assert '"Edited ' in edit(server, f"viking://{name}", "first line", "FIRST line")
+        add_line("third line")
+        server.call("POST", "content/write", {"uri": f"viking://{name}", "content": "last line", "mode": "append"})
+        assert all(f"{word} line" in stored(store, name) for word in ("FIRST", "second", "third", "last"))
+
+
+@pytest.fixture(scope="module")
+def history(server, store):
+    return ContextHistory(server, store, f"{ACCOUNT}/user/default/sessions", "history")
+
+
+@pytest.fixture
+def seed(proxy, monkeypatch):
+    """Also delays each check at random, so that the store answers those of one request in any order."""
+    delays = random.Random(seed := stress_seed(1))
+    monkeypatch.setattr(proxy, "before_get", lambda request: time.sleep(delays.choice([0, 0, 0.02, 0.06])))
+    return seed
+
+
+def test_a_request_sees_the_writes_before_it_and_before_those_that_it_has_seen(server, history, seed):
+    (before,), scale = script(server, ["counters"]), 20 if FULL else 1
+    counts = history.run(seed, lambda counts: counts["replies"] >= 150 * scale and counts["writes"] >= 30, 120 * scale)
+    used = script(server, ["counters"])[0]["early_check_used"] - before["early_check_used"]
+    print(dict(counts), f"early checks used: {used}")
+    assert (counts["stale"], counts["reordered"]) == (0, 0) and used > 0
+
+
+@pytest.mark.parametrize("rule, violation", [("sent_after_begin", "stale"), ("drop_after_change", "reordered")])
+def test_the_history_fails_without_either_rule(server, history, seed, rule, violation):
+    if script(server, ["disable", rule]) != [True]:
+        pytest.skip("this build has no test hooks")
+    try:
+        counts = history.run(seed, lambda counts: counts[violation] >= 3)
+    finally:
+        script(server, ["disable", None])
+    print(dict(counts))
+    assert counts[violation] >= 3

@@ -98,6 +98,9 @@ bool Prefetcher::try_trigger(Trigger trigger, PathView path) {
 void Prefetcher::submit(PrefetchPriority priority, std::function<void()> task) {
   executor_.submit(mount_.counters(), priority, [this, task = std::move(task)] {
     const InterruptScope scope(stop_);  // a stalled backend must not delay the shutdown
+    // As a job, the task needs no check of an abstract, so it loads abstracts and may share a reader's running request.
+    ClientRequest job(ClientRequest::Kind::job);
+    const RequestScope job_scope(job);
     task();
   });
 }

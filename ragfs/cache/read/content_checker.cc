@@ -21,6 +21,11 @@ void record_stat(const CachePath& target, uint64_t pseudo_version, const ReadSta
   target.confirmations->add_check(target, pseudo_version, start);
 }
 
+void record_read(const CachePath& target, const FileContent& content, const ReadStart& start) {
+  const bool has_version = !content.meta.version.empty() && content.is_cacheable();
+  target.confirmations->add_check(target, has_version ? hash64(content.meta.version) : kHasAppeared, start);
+}
+
 bool describes_entry(const FileMeta& meta, const EnvelopeInfo& entry) {
   // A database without the triggers of RAGFS keeps a row's version if another program writes the row.
   return meta.version == entry.version && meta.size == entry.size &&
@@ -29,19 +34,21 @@ bool describes_entry(const FileMeta& meta, const EnvelopeInfo& entry) {
 
 }  // namespace
 
-bool ContentChecker::lasts(const CachePath& target, const ReadStart& check) const {
+bool ContentChecker::lasts(const CachePath& target, const ReadStart& check, Sender sender) const {
+  const ClientRequest* const request = sender == Sender::this_process ? mount_.request() : nullptr;
+  const int64_t max_age_ns = std::max(mount_.content_age_ns(), request == nullptr ? 0 : request->max_check_age_ns());
   const int64_t age_ns = mount_.ages().clock().age_ns(check.time_ns);
   // A negative age results from another host's clock, so the true age is unknown.
-  if (age_ns < 0 || age_ns >= std::max(mount_.content_age_ns(), kLockedCheckNs)) return false;
+  if (age_ns < 0 || age_ns >= std::max(max_age_ns, kLockedCheckNs)) return false;
   // Look for the lock set before the log is compared, so that the view already has the mark of that lock set.
-  if (age_ns >= mount_.content_age_ns() && !mount_.is_in_lock_set(target.path)) return false;
+  if (age_ns >= max_age_ns && !mount_.is_locked_by_caller(target.path)) return false;
   return target.backend->coordinator->is_current() && target.check_path(check.stamp) == Validity::valid;
 }
 
 bool ContentChecker::is_checked(const CachePath& target, const CacheHit& entry) const {
   // Decode the stored header, because the lookup may have given `entry` the stamp and the age of a scan.
   const std::optional<DecodedEnvelope> stored = decode_envelope(entry.object.view(), false);
-  if (stored && lasts(target, {stamp_of(stored->info), stored->info.filled_at_ns})) return true;
+  if (stored && lasts(target, {stamp_of(stored->info), stored->info.filled_at_ns}, Sender::any_process)) return true;
   const std::optional<ReadStart> check = target.confirmations->find_check(target, hash64(entry.envelope.info.version));
   return check && lasts(target, *check);
 }
@@ -120,8 +127,8 @@ Result<ContentChecker::Checked> ContentChecker::read_unknown(const Context& ctx,
 
   Result<FileContent> content = ranges_.load(ctx, target, request);
   if (content) {
-    // Replace a recorded absence, which would count again if the new entry were evicted.
-    if (absent || request.is_not_directory) confirmations.add_check(target, hash64(content->meta.version), start);
+    // This also replaces a recorded absence, which would count again if the new entry were evicted.
+    record_read(target, *content, start);
     return Checked{*std::move(content)};
   }
   if (content.error().code == ErrorCode::not_found && has_stamp && !flags_of(content).aliased) {
@@ -179,11 +186,13 @@ Result<FileContent> ContentChecker::load_if_changed(const Context& ctx, const Ca
       cached.version = content->meta.version;
       cached.mtime_ns = content->meta.mtime_ns;
       fills_.store_again(ctx, mount_, target, entry, start);
+      record_read(target, *content, start);
       return content;
     }
     content = ranges_.load(ctx, target, range);
   }
   replies_.check_entry(ctx, target, entry, start.stamp, content);
+  if (content) record_read(target, *content, start);
   return content;
 }
 

@@ -7,9 +7,10 @@
 // A stat needs a check only if the cache shows its path as missing. That check also looks for a directory, so it counts
 // for a read, but a read's check does not always count for a stat. A listing that the stat itself has sent does count.
 //
-// A check lasts for `content_revalidate_ms`. While a lock set of this process covers the file, it lasts for at least
-// two seconds, because the holder reads the same file several times. It never outlasts a later change or mark in the
-// invalidation log. Each new lock set appends a mark, so only a check from after the grant counts for it.
+// A check lasts for `content_revalidate_ms`, and within a request for as long as ClientRequest allows. For the request
+// or job whose lock set covers the file, it lasts for at least two seconds, because the holder reads the same file
+// several times. It never outlasts a later change or mark in the invalidation log. Each new lock set appends a mark, so
+// only a check from after the grant counts for it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -54,7 +55,9 @@ class ContentChecker {
   static void add_missing(const CachePath& target, const ReadStart& start);
 
  private:
-  bool lasts(const CachePath& target, const ReadStart& check) const;
+  // An entry may come from another process, whose clock cannot show that a check was sent after a request began.
+  enum class Sender : uint8_t { this_process, any_process };
+  bool lasts(const CachePath& target, const ReadStart& check, Sender sender = Sender::this_process) const;
   // The three cases of read(): no entry, the entry of a small file, and that of a file that is cached in blocks.
   Result<Checked> read_unknown(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<Checked> read_small(const Context& ctx, const CachePath& target, const ReadRange& range, CacheHit entry);

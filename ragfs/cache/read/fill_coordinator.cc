@@ -415,7 +415,7 @@ bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const Ca
   // Do not store the entry again after a listing either, because its fill time must still say when the file could last
   // be read (Confirmations::needs_access_check()).
   Confirmations& confirmations = *target.confirmations;
-  const bool is_checked = mount.checks_content(target.path);
+  const bool is_checked = mount.checks_content();
   const bool keeps_fill_time = source == ObjectKind::listing && (confirmations.checks_access() || is_checked);
   if (is_checked && source == ObjectKind::file) confirmations.add_check(target, version_hash, fill);
   if ((is_on_disk || keeps_fill_time) && confirmations.add(target, ObjectKind::file, version_hash, fill)) {

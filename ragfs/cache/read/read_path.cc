@@ -31,15 +31,21 @@ bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
   return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
 
+// Returns the directory `session` of one of OpenViking's accounts if `path` is below it.
+std::optional<PathView> former_sessions_above(const MountCacheState& mount, PathView path) {
+  if (!mount.is_openviking_storage() || path.depth() <= 2) return std::nullopt;
+  const PathView sessions = PathView::from_normal(path.text().substr(0, path.prefix_bytes(2)));
+  return sessions.name() == "session" ? std::optional(sessions) : std::nullopt;
+}
+
 // True if `path` is in the directory `session` of one of OpenViking's accounts, and `stat_of` shows that directory as
 // missing. Such an absence needs no check. Only OpenViking's earliest versions wrote there. Version 0.5.2 merely reads
 // there, but does so with about 17 stats in turn whenever it misses a file of a session.
 template <typename CachedStatOf>
 bool is_in_unused_session_layout(const MountCacheState& mount, PathView path, const CachedStatOf& stat_of) {
-  if (!mount.is_openviking_storage() || path.depth() <= 2) return false;
-  const PathView sessions = PathView::from_normal(path.text().substr(0, path.prefix_bytes(2)));
-  if (sessions.name() != "session") return false;
-  const CachedStat info = stat_of(sessions);
+  const std::optional<PathView> sessions = former_sessions_above(mount, path);
+  if (!sessions) return false;
+  const CachedStat info = stat_of(*sessions);
   return info && !*info;
 }
 
@@ -54,8 +60,9 @@ Result<bool> existence_of(const Result<FileInfo>& info) {
 
 Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, ReadPurpose purpose) {
   if (std::optional<Bytes> data = try_read(ctx, path, offset, size, purpose)) return *std::move(data);
-  RAGFS_ASSIGN_OR_RETURN(FileContent content,
-                         read_blocking(ctx, path, {.offset = offset, .size = size, .data_only = true}, purpose));
+  // Within a request, EarlyChecker needs the file's version.
+  const ReadRange range{.offset = offset, .size = size, .data_only = mount_.request() == nullptr};
+  RAGFS_ASSIGN_OR_RETURN(FileContent content, read_blocking(ctx, path, range, purpose));
   return std::move(content.data);
 }
 
@@ -63,8 +70,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
   const PollingScope polling(mount_.is_polled(path));
   const ReadPurpose purpose = range.expected_version.empty() ? ReadPurpose::content : ReadPurpose::known_version;
   if (!ctx.bypass.cache && mount_.may_hit(path)) {
-    std::optional<CacheHit> hit =
-        needs_check(path, purpose) ? try_find_checked(path) : try_find(mount_.cache_path(path), ObjectKind::file);
+    std::optional<CacheHit> hit = try_find_file(path, purpose);
     if (hit && has_expected_version(*hit, range)) return serve(path, {std::move(hit)}, range);
   }
   return read_blocking(ctx, path, range, purpose);
@@ -75,8 +81,8 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   const PollingScope polling(mount_.is_polled(path));
   std::optional<Bytes> data =
-      needs_check(path, purpose)
-          ? try_find_checked(path).transform([](CacheHit hit) { return std::move(hit).payload(); })
+      mount_.checks_content()
+          ? try_find_file(path, purpose).transform([](CacheHit hit) { return std::move(hit).payload(); })
           : try_payload(mount_.cache_path(path));
   if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
@@ -86,16 +92,30 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
 
 Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range,
                                             ReadPurpose purpose) {
+  Result<FileContent> content = fetch_file(ctx, path, range, purpose);
+  if (mount_.request() == nullptr) return content;
+  const bool is_checked = needs_check(path, purpose) && !ctx.bypass.cache && mount_.serves(path, ObjectKind::file);
+  if (content) {
+    early_.on_file(path, content->meta, is_checked);
+  } else {
+    early_.on_error(path, content.error().code, CheckedCall::Kind::read, is_checked);
+  }
+  return content;
+}
+
+Result<FileContent> ReadPath::fetch_file(const Context& ctx, PathView path, const ReadRange& range,
+                                         ReadPurpose purpose) {
   const PollingScope polling(mount_.is_polled(path));
   const bool is_checked = needs_check(path, purpose);
   const CachePath target = is_checked ? mount_.checked_path(path) : mount_.cache_path(path);
   if (!mount_.serves(path, ObjectKind::file)) return read_uncached(ctx, target, range);
   if (ctx.bypass.cache) return read_bypassing(ctx, target, range);
   if (is_checked) {
+    const bool waited = early_.await(ctx, path, CheckedCall::Kind::read);
     target.skip_lease_wait();
     const bool is_miss = reader_.is_certain_miss(target, ObjectKind::file);
     LookupResult lookup = is_miss ? LookupResult() : reader_.lookup(target, ObjectKind::file, ctx.deadline);
-    return read_checked(ctx, target, range, std::move(lookup), /*triggers_prefetch=*/true);
+    return read_checked(ctx, target, range, std::move(lookup), /*triggers_prefetch=*/true, waited);
   }
 
   Found found = find_for_read(ctx, target, range);
@@ -129,16 +149,17 @@ Result<FileContent> ReadPath::read_bypassing(const Context& ctx, const CachePath
 }
 
 Result<FileContent> ReadPath::read_checked(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                           LookupResult lookup, bool triggers_prefetch) {
+                                           LookupResult lookup, bool triggers_prefetch, bool waited) {
   if (lookup.hit && checks_.is_checked(target, *lookup.hit)) {
-    if (!lookup.hit->has_content()) return read_blocks(ctx, target, {std::move(lookup.hit)}, range);
-    return serve(target.path, {std::move(lookup.hit)}, range);
+    if (!lookup.hit->has_content()) return read_blocks(ctx, target, {std::move(lookup.hit), waited}, range);
+    return serve(target.path, {std::move(lookup.hit), waited}, range);
   }
   std::optional<CacheHit> entry = lookup.hit ? std::move(lookup.hit) : std::move(lookup.unconfirmed);
   if (!entry && target.make_current(ctx.deadline) && checks_.is_checked_absent(target)) {
-    mount_.counters().add(CacheCounter::negative_hit);
+    mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::negative_hit);
     return fail_at(ErrorCode::not_found, target.path);
   }
+  early_.before_check(ctx, target.path, CheckedCall::Kind::read);
   Result<ContentChecker::Checked> checked = checks_.read(ctx, target, range, std::move(entry));
   if (checked && checked->is_cached) {
     count_served_file(target.path, checked->content.data, /*waited=*/true, triggers_prefetch);
@@ -153,6 +174,14 @@ std::optional<CacheHit> ReadPath::try_find_checked(PathView path) {
   const CachePath target = mount_.checked_path(path);
   std::optional<CacheHit> hit = reader_.try_lookup(target, ObjectKind::file);
   if (hit && !checks_.is_checked(target, *hit)) hit.reset();
+  return hit;
+}
+
+std::optional<CacheHit> ReadPath::try_find_file(PathView path, ReadPurpose purpose) {
+  const bool is_checked = needs_check(path, purpose);
+  std::optional<CacheHit> hit =
+      is_checked ? try_find_checked(path) : try_find(mount_.cache_path(path), ObjectKind::file);
+  if (hit && mount_.request() != nullptr) early_.on_file(path, hit->meta(), is_checked);
   return hit;
 }
 
@@ -355,6 +384,12 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
     return false;
   }
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
+  if (mount_.request() == nullptr) return true;
+  if (call == ReadCall::stat) {
+    report_stat_error(ctx, path, ErrorCode::not_found);
+  } else {
+    early_.on_error(path, ErrorCode::not_found, CheckedCall::Kind::read, /*is_checked=*/false);
+  }
   return true;
 }
 
@@ -379,6 +414,17 @@ void ReadPath::count_miss(PathView path, bool triggers_prefetch) {
 
 Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_prefetch,
                                                  const ReadDirOptions& options) {
+  Result<std::vector<FileInfo>> entries = fetch_entries(ctx, path, triggers_prefetch, options);
+  if (entries) {
+    early_.on_listing(path, *entries);
+  } else {
+    early_.on_listing_error(path, entries.error().code);
+  }
+  return entries;
+}
+
+Result<std::vector<FileInfo>> ReadPath::fetch_entries(const Context& ctx, PathView path, bool triggers_prefetch,
+                                                      const ReadDirOptions& options) {
   if (!mount_.serves(path, ObjectKind::listing)) {
     mount_.counters().add(CacheCounter::bypass);
     Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path, options);
@@ -408,6 +454,7 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
   if (prefetcher_ != nullptr) {
     prefetcher_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
   }
+  early_.on_listing(path, entries);
   return entries;
 }
 
@@ -491,22 +538,41 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
   CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
   mount_.counters().add(CacheCounter::stat_hit);
+  early_.on_stat(path, **cached);
   return **std::move(cached);
 }
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
+  Result<FileInfo> info = find_or_load_stat(ctx, path);
+  if (info) {
+    early_.on_stat(path, *info);
+  } else if (mount_.request() != nullptr) {
+    report_stat_error(ctx, path, info.error().code);
+  }
+  return info;
+}
+
+void ReadPath::report_stat_error(const Context& ctx, PathView path, ErrorCode code) {
+  const bool is_checked =
+      may_answer_stat(ctx, path) && mount_.checks_content(path) && !former_sessions_above(mount_, path);
+  early_.on_error(path, code, CheckedCall::Kind::stat, is_checked);
+}
+
+Result<FileInfo> ReadPath::find_or_load_stat(const Context& ctx, PathView path) {
   const PollingScope polling(mount_.is_polled(path));
+  const bool waited = !ctx.bypass.cache && early_.await(ctx, path, CheckedCall::Kind::stat);
   const CachePath target = mount_.cache_path(path);
   FoundStat cached = stat_from_cache(ctx, target);
   if (cached.failure) return std::unexpected(*std::move(cached.failure));
   if (!cached.answer) return load_stat(ctx, path);
   if (cached.needs_check) return check_missing(ctx, target);
-  count_served_stat(cached.waited);
+  count_served_stat(cached.waited || waited);
   return *std::move(cached.answer);
 }
 
 Result<FileInfo> ReadPath::check_missing(const Context& ctx, const CachePath& target) {
   mount_.counters().add(CacheCounter::stat_miss);
+  early_.before_check(ctx, target.path, CheckedCall::Kind::stat);
   return checks_.stat(ctx, target);
 }
 

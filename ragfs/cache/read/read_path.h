@@ -5,8 +5,8 @@
 // queues a background revalidation, or revalidates it before serving it. This class also counts hits and misses.
 // The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
 // If the mount checks the content of files, ContentChecker answers each read that no recent check covers. It also
-// answers each such stat of a path that the cached listings lack.
-// Thread-safety: all methods may be called from any thread.
+// answers each such stat of a path that the cached listings lack. EarlyChecker sends a request's checks together, and
+// is told the results of reads, stats and listings. Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <optional>
@@ -16,6 +16,7 @@
 #include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/ancestor_listings.h"
 #include "ragfs/cache/read/content_checker.h"
+#include "ragfs/cache/read/early_checker.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/read/range_loader.h"
 #include "ragfs/cache/read/reply_checker.h"
@@ -63,7 +64,8 @@ class ReadPath {
         checks_(mount, fills, ancestors_, ranges_, replies, blocks),
         replies_(replies),
         blocks_(blocks),
-        prefetcher_(prefetcher) {}
+        prefetcher_(prefetcher),
+        early_(mount, reader, checks_) {}
 
   // The following methods behave like the FileSystem methods of the same names.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size,
@@ -82,6 +84,7 @@ class ReadPath {
   // Stops the listings of large directories that run in the background in order to answer later stats
   // (AncestorListings). No such listing starts afterwards.
   void stop_listings() { ancestors_.stop(); }
+  EarlyChecker& early_checker() { return early_; }
 
   // The remaining public methods are the individual steps of the calls above. Batches, tree traversals and the cache's
   // warm-up use them.
@@ -99,8 +102,9 @@ class ReadPath {
     return mount_.checks_content(path) && purpose == ReadPurpose::content;
   }
   // Reads a file whose content must be checked, and counts the hit or miss. `lookup` is the lookup of its entry.
+  // A read that has `waited` for an early check counts as a miss.
   Result<FileContent> read_checked(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                   LookupResult lookup, bool triggers_prefetch);
+                                   LookupResult lookup, bool triggers_prefetch, bool waited = false);
   // Returns the entry that `lookup` has found if it may be served, after revalidating it if necessary.
   Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
   // True if the negative cache holds the path. Counts that as a negative hit.
@@ -148,6 +152,12 @@ class ReadPath {
   }
 
  private:
+  // These do the work of read_blocking(), read_dir() and stat(), which pass the result to EarlyChecker.
+  Result<FileContent> fetch_file(const Context& ctx, PathView path, const ReadRange& range, ReadPurpose purpose);
+  Result<std::vector<FileInfo>> fetch_entries(const Context& ctx, PathView path, bool triggers_prefetch,
+                                              const ReadDirOptions& options);
+  Result<FileInfo> find_or_load_stat(const Context& ctx, PathView path);
+  void report_stat_error(const Context& ctx, PathView path, ErrorCode code);
   Result<FileContent> read_bypassing(const Context& ctx, const CachePath& target, ReadRange range);
   // If the Prefetcher is revalidating the file that `lookup` has found, waits for that instead of sending the same
   // request, repeats the lookup, and returns true.
@@ -161,6 +171,8 @@ class ReadPath {
   Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range, ReadPurpose purpose);
   // Returns the file's entry if it is in this process's memory and a recent check covers it. Never blocks.
   std::optional<CacheHit> try_find_checked(PathView path);
+  // Like that, for a read that may need no check. It tells EarlyChecker about the entry.
+  std::optional<CacheHit> try_find_file(PathView path, ReadPurpose purpose);
   Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
   Found find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
   // serve() answers from the entry of a small file, and read_blocks() from the blocks of a large file. Both count the
@@ -197,6 +209,7 @@ class ReadPath {
   ReplyChecker& replies_;
   BlockReader& blocks_;
   Prefetcher* const prefetcher_;
+  EarlyChecker early_;  // declared last, because its threads use the other members
 };
 
 }  // namespace ragfs

@@ -35,6 +35,8 @@ enum class CacheCounter : uint8_t {
   scan_requests,       // listing requests that scans have sent
   background_check,    // entries that were compared with the backend after they had been served
   content_check,       // calls that asked the backend because of `content_revalidate_ms`, and found no change
+  early_check,         // checks that were sent before the request asked for their files
+  early_check_used,    // those of them that a call of the request has then used
   outside_change,      // changes by other programs that were found in an exclusive mount
   bypass,              // calls that skipped the cache: by policy, on request, or because the cache is off
   stale_record,        // entries rejected because the log has a later commit of their own path
@@ -96,6 +98,8 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "scan_requests",
     "background_check",
     "content_check",
+    "early_check",
+    "early_check_used",
     "outside_change",
     "bypass",
     "stale_record",

@@ -565,7 +565,7 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();
   if (!allowed || !complete || !written.meta.is_exact) return std::nullopt;
-  if (!mount_.checks_content(target)) mount_.report_cached(target, ObjectKind::file);
+  if (!mount_.checks_content() || MountCacheState::is_abstract(target)) mount_.report_cached(target, ObjectKind::file);
   return NewValue{target, data, written.meta, {.preferred = policy.preferred}};
 }
 
