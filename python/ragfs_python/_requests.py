@@ -107,6 +107,10 @@ def _of_batch(requests: Iterable[Mapping[str, str]], *_: object) -> _Targets:
     return [(request["path"], request["kind"] == "tree") for request in requests]
 
 
+def _of_handoff(handoff: Mapping[str, Any]) -> _Targets:
+    return _of_batch(handoff.get("covered_paths") or ())
+
+
 # Each entry converts the arguments after the context of a method that has granted a lock set.
 _GRANTS: dict[str, Callable[..., _Targets]] = {
     "pathlock_acquire_exact": lambda path, *_: [(path, False)],
@@ -117,7 +121,7 @@ _GRANTS: dict[str, Callable[..., _Targets]] = {
     "pathlock_acquire_batch": _of_batch,
     "pathlock_acquire_batch_async": _of_batch,
     "pathlock_reacquire_batch_async": _of_batch,
-    "pathlock_adopt": lambda handoff: _of_batch(handoff.get("covered_paths") or ()),
+    "pathlock_adopt": _of_handoff,
 }
 
 

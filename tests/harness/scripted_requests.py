@@ -2,6 +2,7 @@
 
 A script is a JSON list of steps, which run in turn behind OpenViking's own middleware. A step is the name of a method
 of Steps with its arguments. The reply lists the results that are not None.
+Start it with `python -P`, or the modules of the harness could hide those of the server.
 """
 
 import asyncio
@@ -126,5 +127,5 @@ def with_routes(initialize):
 
 if __name__ == "__main__":
     fastapi.FastAPI.__init__ = with_routes(fastapi.FastAPI.__init__)
-    del sys.argv[0], sys.path[0]  # the modules of the harness would hide those of the server
+    del sys.argv[0]
     runpy.run_path(sys.argv[0], run_name="__main__")

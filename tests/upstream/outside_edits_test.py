@@ -75,7 +75,7 @@ def server(proxy, tmp_path_factory):
     with FakeModels() as models:
         settings = {"storage": s3_storage(proxy.url, KEY, SECRET, PREFIX), "server": AUTHENTICATION} | models.settings()
         with Server(environment, folder / "server", settings) as started:
-            started.headers, started.launcher = HEADERS, [ROOT / "tests/harness/scripted_requests.py"]
+            started.headers, started.launcher = HEADERS, ["-P", ROOT / "tests/harness/scripted_requests.py"]
             started.start()
             yield started
 
@@ -478,7 +478,7 @@ def history(server, store):
 def seed(proxy, monkeypatch):
     """Also delays each check at random, so that the store answers those of one request in any order."""
     delays = random.Random(seed := stress_seed(1))
-    monkeypatch.setattr(proxy, "before_get", lambda request: time.sleep(delays.choice([0, 0, 0.02, 0.06])))
+    monkeypatch.setattr(proxy, "before_get", lambda request: time.sleep(delays.choice([0, 0, 0.03, 0.2])))
     return seed
 
 

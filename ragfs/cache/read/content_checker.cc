@@ -40,9 +40,10 @@ bool ContentChecker::lasts(const CachePath& target, const ReadStart& check, Send
   const int64_t age_ns = mount_.ages().clock().age_ns(check.time_ns);
   // A negative age results from another host's clock, so the true age is unknown.
   if (age_ns < 0 || age_ns >= std::max(max_age_ns, kLockedCheckNs)) return false;
-  // Look for the lock set before the log is compared, so that the view already has the mark of that lock set.
-  if (age_ns >= max_age_ns && !mount_.is_locked_by_caller(target.path)) return false;
-  return target.backend->coordinator->is_current() && target.check_path(check.stamp) == Validity::valid;
+  // Look for the lock set before and after the log is compared, so that the comparison sees the mark of that lock set.
+  const auto is_young = [&] { return age_ns < max_age_ns || mount_.is_locked_by_caller(target.path); };
+  return is_young() && target.backend->coordinator->is_current() && target.check_path(check.stamp) == Validity::valid &&
+         is_young();
 }
 
 bool ContentChecker::is_checked(const CachePath& target, const CacheHit& entry) const {
