@@ -1,6 +1,7 @@
 """The servers that `bench/run agents` compares. Those of one group run together, and take turns."""
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -136,6 +137,14 @@ class Deployment(contextlib.ExitStack):
         return (
             Counter(requests=len(self._proxy.requests), connects=self._proxy.connections) if self._proxy else Counter()
         )
+
+    def early_checks(self) -> Counter:
+        """The checks so far that our module has sent before a request asked for their files, and the used ones."""
+        if not self._variant.is_ours:
+            return Counter()
+        self.server.command("save_counters", "counters")
+        counters = json.loads((self.server.folder / "counters").read_text())
+        return Counter({name: counters[name] for name in ("early_check", "early_check_used")})
 
     def cpu_s(self) -> float:
         """The user and system time of the server's process."""

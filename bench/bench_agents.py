@@ -47,6 +47,7 @@ RATIOS = {
 TARGETS = {
     "connects_per_turn": "<= 1",
     "turns_64_over_16": ">= 0.95",
+    "wasted_checks": "<= 0.2",
     "lock_files_over_memory": ">= 0.5",
     "replica_over_single": ">= 0.8",
     "removal_conflicts": "<= 1",
@@ -99,10 +100,12 @@ class Passes:
             # Each agent first takes an untimed turn, because the store has closed the connections since the last pass.
             agents.run(count, lambda: True)
             agents.tally.times_ms.clear()
+            self.costs.subtract(site.early_checks())
             self.costs.subtract(site.s3_counts(), cpu_s=site.cpu_s())
             end_s = time.monotonic() + seconds
             self.rates.append(round(agents.run(count, lambda: time.monotonic() > end_s), 3))
         self.costs.update(site.s3_counts(), cpu_s=site.cpu_s())
+        self.costs.update(site.early_checks())
         self.costs["rss_mib"] = site.resident_mib()
         for request, times_ms in agents.tally.times_ms.items():
             self.times_ms[request] += times_ms
@@ -110,6 +113,7 @@ class Passes:
     def row(self) -> dict:
         recalls_ms, batches_ms = self.times_ms["search"], self.times_ms["batch"]
         low, median, high = quartiles(self.rates)
+        sent, used = self.costs["early_check"], self.costs["early_check_used"]
         return {
             "turns_per_s": median,
             "spread": [low, high],
@@ -119,6 +123,8 @@ class Passes:
             "cpu_ms_per_turn": round(1000 * self.costs["cpu_s"] / len(batches_ms), 1),
             "s3_per_turn": round(self.costs["requests"] / len(batches_ms), 1),
             "connects_per_turn": round(self.costs["connects"] / len(batches_ms), 2),
+            "early_checks_per_turn": round(sent / len(batches_ms), 1),
+            "wasted_checks": round((sent - used) / max(sent, 1), 3),
             "rss_mib": self.costs["rss_mib"],
             "rounds": self.rates,
         }
@@ -253,6 +259,9 @@ def summarize(result: dict) -> dict:
         summary["bystander_over_idle"] = round(row["busy_ms"] / row["idle_ms"], 2)
     if result["local_pass"]:
         summary["local_pass_mib"] = result["local_pass"]["ours"]["rss_mib"]
+    checking = [row for rows in result["load"].values() for row in rows.values() if row["early_checks_per_turn"]]
+    if checking:
+        summary["wasted_checks"] = max(row["wasted_checks"] for row in checking)
     rows = result["load"].get(str(TARGET_AGENTS), {})
     for key, pair in RATIOS.items():
         if set(pair) <= set(rows):

@@ -21,7 +21,8 @@ By default, the lock files are in the bucket, and the invalidation log is on the
 RAGFS_TEST_OPENVIKING selects a virtual environment with another OpenViking, whose locks need other rounds.
 
 These rows have servers with API keys, and the user of agent_turn.py:
-  recall, batch  the two requests of a turn. In new_recall, the session has no archives.
+  recall, batch  the two requests of a turn. In new_recall, the session has no archives. In slow_recall, each answer of
+                 the model takes 3 s.
   context        the context of that session, after a batch. The rows paused_context and configured_context only repeat
                  the read of a session without archives.
   account        creates an account, with default settings and path locks in SQLite, or in memory before 0.5.3
@@ -68,8 +69,10 @@ SNAPSHOT = "unchanged_snapshot_requests"
 WRITES = ["message", "session", "commit", "import"]
 READS = ["read", "paused_read", "paused_context", "configured_read", "configured_context"]
 PAUSE_S = 70
+SLOW_MODEL_S = 3
+LEARNING_TURNS = 2  # are not measured, because our module checks a file early only after two requests have read it
 HAS_NEW_LOCKS = RELEASE >= (0, 5, 3)
-TURNS = ["recall", "batch", "context", "new_recall", "paused_recall", "paused_batch"]
+TURNS = ["recall", "batch", "context", "new_recall", "slow_recall", "paused_recall", "paused_batch"]
 # These servers have API keys. The first serves TURNS, and the second has the production guide's settings.
 AGENT, SQLITE_AGENT, ACCOUNTS = "agent", "sqlite_agent", "accounts"
 KEYED_ROWS = {
@@ -101,7 +104,7 @@ OLD = "old"  # has no scans, so its entries become old
 OLD_TREES = [f"old{number}" for number in range(5)]
 LIMITS = {"message": 7, "message_requests": 24, "session": 15, "commit": 35, "import": 230}
 if HAS_NEW_LOCKS:
-    LIMITS = {"message": 10, "session": 17, "import": 360}
+    LIMITS = {"message": 10, "session": 17, "import": 245}
 TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
 TARGETS |= {f"{REPLICA}_{key}": TARGETS[key] for key in LIMITS if key.startswith("message")} | {"move": "<= 600"}
 TARGETS |= {"old_ls": "<= 2", "recall": "<= 8", "context": "<= 2", "account_requests_over_upstream": "<= 1"}
@@ -129,6 +132,15 @@ def print_rounds(title: str, rounds: list[list[Request]]) -> None:
     print("\n".join([f"== {title}: {len(rounds)} rounds", *lines]), flush=True)
 
 
+class SlowModels(FakeModels):
+    """Each chat completion takes `delay_s`."""
+
+    delay_s = 0
+
+    def wait_while_stalled(self) -> None:
+        time.sleep(self.delay_s)
+
+
 def write_files(root: Path, count: int) -> None:
     for index in range(count):
         directory, number = divmod(index, FILES_PER_DIRECTORY)
@@ -140,7 +152,8 @@ class Subject:
     """One server with its own prefix in `bucket`. `samples` has the S3 requests of each run of each operation."""
 
     def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, ragfs_config: dict, options):
-        self.name, self.samples = name, defaultdict(list)
+        self.name, self.samples, self.models = name, defaultdict(list), SlowModels()
+        settings = self.models.settings() | settings
         self._options, self._bucket, self._proxy = options, bucket, bucket.proxy(latency_ms=0)
         is_upstream = name in UPSTREAM_PEERS.values()
         self._set_up = name.removeprefix("upstream_")
@@ -275,7 +288,11 @@ class Subject:
             conversation = Conversation(conversation.api, "new")
             conversation.prepare(archives=0)
             conversation.turn()
+        self.models.delay_s = SLOW_MODEL_S * (operation == "slow_recall")
         first = conversation.context if operation == "context" else conversation.recall
+        for _ in range(LEARNING_TURNS):
+            first()
+            conversation.batch()
         for _ in range(1 if is_paused else self._repeats):
             for request in (first, conversation.batch):
                 if operation.endswith(request.__name__):
@@ -283,6 +300,7 @@ class Subject:
                     self._measure(operation, request)
                 else:
                     request()
+        self.models.delay_s = 0
 
     def _account(self) -> None:
         for number in range(3 if self._options.quick else 7):
@@ -397,13 +415,13 @@ def summarize(rows: list[str], subjects: dict[str, Subject], options) -> dict:
     return result
 
 
-def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: FakeModels, options) -> dict:
+def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, options) -> dict:
     operations, subjects = plan(rows, options), {}
     write_files(work / "template", options.files if {SNAPSHOT, "move"} & {*rows} else 1)
     bucket.upload(work / "template", "template")
     with contextlib.ExitStack() as stack:
         for name in operations:
-            settings, ragfs_config = models.settings(), {}
+            settings, ragfs_config = {}, {}
             if name == "redis":
                 settings["cache"] = redis_section(stack.enter_context(RedisServer()))
             if name == REPLICA:
@@ -415,6 +433,7 @@ def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: F
                 log = {"redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
                 ragfs_config = agfs_config(cache={"coordination": log})
             subjects[name] = Subject(name, work, bucket, settings, ragfs_config, options)
+            stack.enter_context(subjects[name].models)
             stack.enter_context(subjects[name].server)
         in_parallel(Subject.start, subjects.values())
         in_parallel(lambda subject: subject.run(operations[subject.name]), subjects.values())
@@ -429,7 +448,7 @@ def main() -> None:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         models, bucket = stack.enter_context(FakeModels()), stack.enter_context(DelayedBucket(work / "minio"))
         if rows := [row for row in options.rows if row in ROWS]:
-            result |= measure_rounds(rows, work, bucket, models, options)
+            result |= measure_rounds(rows, work, bucket, options)
         if rows := [row for row in options.rows if row in FAULT_ROWS]:
             result |= measure_faults(rows, work / "faults", bucket.endpoint, models, options.quick)
     print_targets(result, TARGETS)

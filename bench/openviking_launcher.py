@@ -1,7 +1,7 @@
 """Runs the unchanged openviking-server. On SIGUSR1, it executes the command in the file `command` and deletes the file.
 
 The commands are those that OpenViking's API lacks: "load" fills a memfs mount, "copy_session" creates many sessions
-quickly, and "trace" logs the module's calls.
+quickly, "save_counters" stores the cache's counters, and "trace" logs the module's calls.
 """
 
 import json
@@ -40,6 +40,10 @@ def copy_session(client, sessions: str, source: str, *targets: str) -> None:
     client.pathlock_release(ctx, lease)
 
 
+def save_counters(client, file: str) -> None:
+    Path(file).write_text(json.dumps(client.cache_stats()["counters"]))
+
+
 def trace(client, log_file: str) -> None:
     """Writes a JSON line for each call: its start time, its duration in seconds, and a description."""
     log = open(log_file, "w", buffering=1)  # stays open until the process ends
@@ -73,7 +77,8 @@ def execute(*_signal) -> None:
     from openviking.storage.viking_fs import get_viking_fs
 
     name, *arguments = json.loads(Path("command").read_text())
-    {"load": load, "copy_session": copy_session, "trace": trace}[name](get_viking_fs().agfs, *arguments)
+    commands = {"load": load, "copy_session": copy_session, "save_counters": save_counters, "trace": trace}
+    commands[name](get_viking_fs().agfs, *arguments)
     Path("command").unlink()
 
 
