@@ -226,6 +226,7 @@ def agents(result: dict) -> list[str]:
             result,
             Row("S3, default settings: new connections per turn of 64 agents; target ≤ 1", "connects_per_turn"),
             Row("S3, default settings: turns of 64 agents / turns of 16; target ≥ 0.95", "turns_64_over_16"),
+            Row("S3: share of the early checks that no read uses; target ≤ 0.2", "wasted_checks"),
         ),
         "With 16 agents, and 250 ms per S3 request (one pass):",
         table(
@@ -633,6 +634,7 @@ def engines(result: dict) -> list[str]:
 TURN_ROUNDS = {
     "recall": "recall after a batch; target ≤ 8",
     "new_recall": "the same in a session without archives",
+    "slow_recall": "recall with a model that takes 3 s",
     "paused_recall": "recall after a 30 s pause",
     "sqlite_recall": "recall with the production guide's settings and locks in SQLite; target ≤ 3",
     "batch": "batch of two messages",
