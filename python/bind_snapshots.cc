@@ -1,12 +1,16 @@
 // The parts of the storage layer that python/ragfs_python/_snapshots.py needs to guard OpenViking's snapshots.
 #include <fcntl.h>
 
+#include <algorithm>
 #include <filesystem>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "python/bind.h"
+#include "python/snapshot_scan.h"
 #include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/backends/local/revalidation.h"
 #include "ragfs/backends/s3/features/condition_probe.h"
@@ -14,6 +18,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/mirror/privacy.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::python {
@@ -42,10 +47,23 @@ class RepositoryDirectory {
     without_gil_or_signals([&] { lock_.reset(); });
   }
 
+  // Applies the rule for backups, because the repository holds copies of the files in `original`.
+  void make_private(const std::string& original) const {
+    without_gil([&] { (void)ragfs::make_private(path_, original); });
+  }
+
   bool is_local() const { return file_system_kind(files_, directory_.get()) == FileSystemKind::local; }
 
   void sync_file_system() const {
     check(without_gil([&] { return retry_interrupted([&] { return files_.syncfs(directory_.get()); }); }));
+  }
+
+  // `name` is a file in the repository, or "." for its directory.
+  void sync(const std::string& name) const {
+    check(without_gil([&] {
+      const OwnedFd file(files_, files_.openat(directory_.get(), name.c_str(), O_RDONLY | O_CLOEXEC, 0));
+      return file ? retry_interrupted([&] { return files_.fsync(file.get()); }) : file.get();
+    }));
   }
 
   // Lets this host find the file `name` after another host has created or replaced it.
@@ -78,16 +96,7 @@ class RepositoryDirectory {
   std::optional<WriteOnlyLock> lock_;  // uses directory_
 };
 
-Result<bool> probe_conditions(const MountConfig& mount, const CacheConfig& cache, std::string_view key) {
-  RAGFS_ASSIGN_OR_RETURN(const auto backend, open_backend(mount, cache));
-  if constexpr (feature::kS3.built) {
-    return s3::supports_put_conditions(static_cast<const s3::S3Backend&>(*backend).bucket(), Context(), key);
-  }
-  return false;
-}
-
-// Returns whether the store of the section `git.s3` enforces conditional writes at `key`.
-bool has_conditional_writes(BoundClient& self, const py::dict& section, const std::string& key) {
+MountConfig mount_of_section(const py::dict& section) {
   const auto text = [&](const char* name) { return section[name].cast<std::string>(); };
   MountConfig mount;
   mount.type = "s3fs";
@@ -97,13 +106,69 @@ bool has_conditional_writes(BoundClient& self, const py::dict& section, const st
   mount.s3.endpoint = text("endpoint");
   mount.s3.prefix = text("prefix");
   mount.s3.use_path_style = section["use_path_style"].cast<bool>();
-  if (!text("access_key").empty() && !text("secret_key").empty()) {
-    mount.s3.access_key_id = text("access_key");
-    mount.s3.given_secret_access_key = text("secret_key");
+  mount.s3.access_key_id = text("access_key");
+  mount.s3.given_secret_access_key = text("secret_key");
+  return mount;
+}
+
+// The bucket that the section `git.s3` names. Its keys include the prefix. All methods raise RuntimeError.
+class RepositoryBucket {
+ public:
+  RepositoryBucket(const BoundClient& client, const py::dict& section) {
+    const MountConfig mount = mount_of_section(section);
+    backend_ = checked(without_gil([&] { return open_backend(mount, client.client->options().config.cache); }));
   }
-  const auto supported = without_gil([&] { return probe_conditions(mount, self.client->options().config.cache, key); });
-  if (!supported) throw_error({"RuntimeError", "git.s3: " + supported.error().text()});
-  return *supported;
+  ~RepositoryBucket() {
+    without_gil_or_signals([&] { backend_.reset(); });
+  }
+  RepositoryBucket(const RepositoryBucket&) = delete;
+  RepositoryBucket& operator=(const RepositoryBucket&) = delete;
+
+  // Only the first successful call sends requests.
+  bool has_conditional_writes(const std::string& key) const {
+    if constexpr (feature::kS3.built) {
+      return checked(without_gil([&] { return s3::supports_put_conditions(bucket(), Context(), key); }));
+    }
+    return false;
+  }
+
+  // Returns None if the object does not exist.
+  py::object read(const std::string& key) const {
+    if constexpr (feature::kS3.built) {
+      const auto content = checked(without_gil(
+          [&] { return bucket().parse_get(bucket().send(Context(), s3::Bucket::get_request(key, 0, 0))); }));
+      if (content) return bytes_object(content->data.view());
+    }
+    return py::none();
+  }
+
+ private:
+  template <typename T>
+  static T checked(Result<T> result) {
+    if (!result) throw_error({"RuntimeError", "git.s3: " + result.error().text()});
+    return *std::move(result);
+  }
+
+  const s3::Bucket& bucket() const { return static_cast<const s3::S3Backend&>(*backend_).bucket(); }
+
+  std::shared_ptr<Backend> backend_;
+};
+
+// Returns the result of scan_for_lender() as None, or as the stamps by path, the mtimes by path and the latest ctime.
+py::object scan_directory(const std::string& local_dir, const std::string& account,
+                          const std::vector<std::string>& paths) {
+  const auto files = without_gil([&] { return scan_for_lender(local_dir, account, paths); });
+  if (!files) return py::none();
+  const py::dict stamps;
+  const py::dict times;
+  int64_t latest_ns = 0;
+  for (const ScannedFile& file : *files) {
+    const py::object path = text_object(file.path);
+    set_item(stamps.ptr(), path.ptr(), PyLong_FromUnsignedLongLong(file.stamp));
+    set_item(times.ptr(), path.ptr(), PyLong_FromLongLong(file.mtime_ns));
+    latest_ns = std::max(latest_ns, file.ctime_ns);
+  }
+  return py::make_tuple(stamps, times, latest_ns);
 }
 
 void acquire_writer_locks(BoundClient& self, const std::string& path) {
@@ -127,11 +192,18 @@ void bind_snapshots(py::module_& module, ClientClass& type) {
       .def(py::init<std::string>(), arg("path"))
       .def("try_lock", &RepositoryDirectory::try_lock)
       .def("unlock", &RepositoryDirectory::unlock)
+      .def("make_private", &RepositoryDirectory::make_private, arg("original"))
       .def("is_local", &RepositoryDirectory::is_local)
       .def("sync_file_system", &RepositoryDirectory::sync_file_system)
+      .def("sync", &RepositoryDirectory::sync, arg("name"))
       .def("revalidate", &RepositoryDirectory::revalidate, arg("name"));
+  py::class_<RepositoryBucket>(module, "RepositoryBucket")
+      .def(py::init<const BoundClient&, const py::dict&>(), arg("client"), arg("section"))
+      .def("has_conditional_writes", &RepositoryBucket::has_conditional_writes, arg("key"))
+      .def("read", &RepositoryBucket::read, arg("key"));
+  module.def("is_own_file", is_own_file, arg("path"));
+  module.def("scan_directory", scan_directory, arg("local_dir"), arg("account"), arg("paths"));
   module.def("commit_error", commit_error, arg("text"), arg("is_absent"));
-  type.def("_has_conditional_writes", has_conditional_writes, arg("section"), arg("key"));
   type.def("_acquire_writer_locks", acquire_writer_locks, arg("path"));
 }
 

@@ -44,7 +44,7 @@ def _asynchronous(
 
 def _snapshot_method(name: str) -> Callable[..., Any]:
     def call(self: RAGFSBindingClient, /, **arguments: Any) -> Any:
-        return self._routes.snapshots.call(self, name, arguments)
+        return self._routes.snapshots.call(name, arguments)
 
     call.__name__, call.__qualname__ = name, f"RAGFSBindingClient.{name}"
     return call

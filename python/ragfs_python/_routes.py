@@ -46,7 +46,6 @@ class Routes:
                 lock_rules=plan.lock_rules,
                 borrows_locks=plan.borrows_locks,
             )
-        self.snapshots = Snapshots(arguments, self.mounts, self.native._settings())
         self.queues: BorrowedQueues | None = None
         self.locks: BorrowedLocks | None = None
         self.passed_through: dict[str, Callable[..., Any]] = {}  # methods that may have arguments that we do not know
@@ -61,7 +60,9 @@ class Routes:
             )
         if plan.borrows_locks:
             self._borrow_locks(client_class, self._storage if locks_need_storage else None)
-        self.write_without_hooks = self._calls["write"]  # for a restore, which upstream does not check either
+        # Snapshots read through the extension, and a restore runs no write hooks, as in upstream.
+        own_calls: Any = SimpleNamespace(**self._calls)
+        self.snapshots = Snapshots(arguments, self.mounts, self.native, own_calls)
         if plan.runs_hooks:
             self._wrap(_CHECKED_WRITES, lambda name, own: self.services.with_hooks(name, own, self.native))
         if plan.borrows_reads and self._storage:

@@ -3,30 +3,26 @@
 Thread safety: all methods may be called from any thread.
 """
 
-import re
+import contextlib
+import os
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
-from . import _host
-
-if TYPE_CHECKING:
-    from ._client import RAGFSBindingClient
+from . import _extension, _host
+from ._extension import Client
 
 IGNORE_FILE = ".ovgitignore"
-# The locks, markers and old temporary files of our backends (docs/internals/formats.md). The lender does not know them.
-# The extension's _is_internal() is wider: it also matches a user's file such as `.ragfs-s3-notes`, which must be kept.
-_OWN_NAME = re.compile(
-    r"(^|/)\.ragfs-(tmp-[0-9a-f]{8}-[0-9a-f]{8}-[0-9a-f]{16}"
-    r"|s3-(directory|epoch|takeover|move-[0-9a-f]{16}|probe-[0-9a-f-]{36}[^/]*))(/|$)"
-)
+UNDECODED = "\N{REPLACEMENT CHARACTER}"  # stands for the bytes of a name that are not UTF-8
 
 _Result = TypeVar("_Result")
 
 
-def is_own_file(path: str) -> bool:
-    return bool(_OWN_NAME.search(path))
+def passable(path: str) -> str:
+    """A similar path that the lender's calls neither reject nor trim."""
+    text = os.fsencode(path).decode(errors="replace")
+    return text if text == text.rstrip() else text + UNDECODED
 
 
 def ancestors_of(paths: Iterable[str]) -> set[str]:
@@ -37,12 +33,22 @@ def is_absence(error: BaseException) -> bool:
     return _host.is_error(error, "AGFSNotFoundError") or _host.is_error(error, "AGFSNotADirectoryError")
 
 
+def reading(step: Callable[[], _Result]) -> _Result:
+    """Raises the errors of files as upstream's commit does, because its other classes refer to the repository."""
+    try:
+        return step()
+    except Exception as error:
+        failure: Exception = _extension.native().commit_error(str(error), is_absence(error))
+    # This is outside the handler, because OpenViking would also search the text of a chained exception.
+    raise failure
+
+
 class AccountFiles:
-    def __init__(self, client: "RAGFSBindingClient", account: str, threads: int, ctx: dict[str, str] | None) -> None:
+    def __init__(self, client: Client, account: str, threads: int, ctx: dict[str, str] | None) -> None:
         self.client, self.account, self._threads = client, account, threads
-        self.root = f"/local/{account}"
-        # The cache may not show a recent change by another program.
-        self.ctx = {**(ctx or {}), "account_id": account, "bypass_cache": "true"}
+        self.root, self.ctx = f"/local/{account}", {**(ctx or {}), "account_id": account}
+        # Reads bypass the cache, because it may not show a recent change by another program.
+        self._read_ctx = {**self.ctx, "bypass_cache": "true"}
 
     def absolute(self, path: str) -> str:
         # A client trims white space from a path. A final slash protects it, because the slash is removed afterwards.
@@ -51,7 +57,7 @@ class AccountFiles:
     def stat(self, path: str) -> Mapping[str, Any] | None:
         """Follows links. Returns None if the path does not exist."""
         try:
-            return self.client.stat(self.absolute(path), ctx=self.ctx)
+            return self.client.stat(self.absolute(path), ctx=self._read_ctx)
         except Exception as error:
             if is_absence(error):
                 return None
@@ -64,7 +70,7 @@ class AccountFiles:
     def read(self, path: str) -> bytes | None:
         """Returns None if the file does not exist."""
         try:
-            return self.client.read(self.absolute(path), ctx=self.ctx)
+            return self.client.read(self.absolute(path), ctx=self._read_ctx)
         except Exception as error:
             if is_absence(error):
                 return None
@@ -79,14 +85,33 @@ class AccountFiles:
                 files[path] = info
             if not info or not info["isDir"]:
                 continue
-            for entry in self.client.tree_directory(self.absolute(path), show_hidden=True, ctx=self.ctx):
+            for entry in self.client.tree_directory(self.absolute(path), show_hidden=True, ctx=self._read_ctx):
                 if entry["extra"].get("skipped"):  # Its files would be recorded as deleted.
                     raise _host.error("AGFSPermissionDeniedError", f"permission denied: {entry['path']}")
                 if not entry["info"]["isDir"]:
                     files[f"{path}/{entry['rel_path']}" if path else entry["rel_path"]] = entry["info"]
         return files
 
-    def each(self, step: Callable[[str], _Result], paths: Sequence[str]) -> list[_Result]:
-        """Runs the steps concurrently. After an exception, the steps that have not begun are cancelled."""
-        with ThreadPoolExecutor(self._threads, "ragfs-snapshot") as pool:
-            return list(pool.map(step, paths))
+    def each(self, step: Callable[[str], None], paths: Sequence[str]) -> None:
+        """Runs the steps concurrently. After an exception, no further step begins.
+
+        It uses plain threads, because an executor refuses work once the main thread of the program has returned.
+        """
+        pending, failures, helpers = iter(paths), list[BaseException](), list[threading.Thread]()
+
+        def work() -> None:
+            try:
+                while not failures and (path := next(pending, None)) is not None:
+                    step(path)
+            except BaseException as error:
+                failures.append(error)
+
+        with contextlib.suppress(RuntimeError):  # If no thread can start, the calling thread does all the work.
+            for _ in range(min(self._threads, len(paths)) - 1):
+                (helper := threading.Thread(target=work, name="ragfs-snapshot")).start()
+                helpers.append(helper)
+        work()
+        for helper in helpers:
+            helper.join()
+        if failures:
+            raise failures[0]

@@ -1,23 +1,46 @@
-"""Checks the loose Git objects of a local repository, which a power cut may have truncated or lost.
+"""Reads loose Git objects, and checks those of a local repository, which a power cut may have truncated or lost.
 
 Thread safety: the functions have no state.
 """
 
+import contextlib
 import hashlib
 import os
 import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import BinaryIO, Literal
 
 _CHUNK_BYTES = 1 << 16
+_BLOCK_BYTES = 512  # the least that a disk writes or loses
 _TREE_ENTRY = re.compile(rb"(\d+) [^\0]*\0(.{20})", re.DOTALL)
 
 
 def blob_id(data: bytes) -> str:
-    digest = hashlib.sha1(b"blob %d\0" % len(data), usedforsecurity=False)
-    digest.update(data)
-    return digest.hexdigest()
+    return hashlib.sha1(b"blob %d\0%b" % (len(data), data), usedforsecurity=False).hexdigest()
+
+
+def name_of(oid: str) -> str:
+    """The path of an object in its repository."""
+    return f"objects/{oid[:2]}/{oid[2:]}"
+
+
+def parse_object(stream: BinaryIO, oid: str) -> tuple[str, memoryview] | None:
+    """The type and the content of a stored object, unless it is damaged or has another format."""
+    stored = _inflate(stream)
+    if not stored or hashlib.sha1(stored, usedforsecurity=False).hexdigest() != oid:
+        return None
+    return stored[: stored.find(b" ")].decode(), memoryview(stored)[stored.find(b"\0") + 1 :]
+
+
+def _inflate(stream: BinaryIO) -> bytearray | None:
+    """Works in chunks, so that a large object is in memory only once."""
+    inflater, inflated = zlib.decompressobj(), bytearray()
+    with contextlib.suppress(zlib.error):
+        while chunk := stream.read(_CHUNK_BYTES):
+            inflated += inflater.decompress(chunk)
+    return inflated if inflater.eof else None
 
 
 def changed_objects(repository: Path, since_ns: int) -> Iterator[Path]:
@@ -33,34 +56,35 @@ def changed_objects(repository: Path, since_ns: int) -> Iterator[Path]:
                 continue  # The lender's garbage collection has removed it.
 
 
-def is_damaged(file: Path) -> bool:
-    """The compressed stream ends with a checksum of its content. A missing file is not damaged."""
-    inflater = zlib.decompressobj()
+def condition_of(file: Path) -> Literal["sound", "damaged", "unknown"]:
+    """A damaged file holds only a part of a Git object, or zeros. Any other content may be a later format."""
     try:
         with file.open("rb") as stream:
-            while chunk := stream.read(_CHUNK_BYTES):
-                inflater.decompress(chunk)
+            head = stream.read(_BLOCK_BYTES)
+            stream.seek(0)
+            if stored := _inflate(stream):
+                oid = hashlib.sha1(stored, usedforsecurity=False).hexdigest()
+                return "sound" if oid == file.parent.name + file.name else "unknown"
+        start = zlib.decompressobj().decompress(head, 4) if any(head) else b""
     except FileNotFoundError:
-        return False
+        return "sound"  # The lender's garbage collection has removed it.
     except zlib.error:
-        return True
-    return not inflater.eof
+        return "unknown"
+    return "damaged" if any(kind.startswith(start) for kind in (b"blob", b"tree", b"commit")) else "unknown"
 
 
-def read_object(repository: Path, oid: str) -> tuple[str, bytes] | None:
-    """The type and the content of an object, unless it is missing or damaged, or `oid` is not an ID."""
+def read_object(repository: Path, oid: str) -> tuple[str, memoryview] | None:
+    """Like parse_object(). Also returns None if the object is missing, or if `oid` is not an ID."""
     if not re.fullmatch(r"[0-9a-f]{40}", oid):
         return None
-    try:
-        header, _, content = zlib.decompress(_file_of(repository, oid).read_bytes()).partition(b"\0")
-    except (FileNotFoundError, zlib.error):
-        return None
-    return header.partition(b" ")[0].decode(), content
+    with contextlib.suppress(FileNotFoundError), (repository / name_of(oid)).open("rb") as stream:
+        return parse_object(stream, oid)
+    return None
 
 
-def commit_field(commit: bytes, name: str) -> str:
+def commit_field(commit: memoryview, name: str) -> str:
     """The first value of a header, or an empty string."""
-    found = re.search(rb"^%b (\w+)$" % name.encode(), commit.partition(b"\n\n")[0], re.MULTILINE)
+    found = re.search(rb"^%b (\w+)$" % name.encode(), bytes(commit).partition(b"\n\n")[0], re.MULTILINE)
     return found[1].decode() if found else ""
 
 
@@ -71,13 +95,9 @@ def is_complete_tree(repository: Path, oid: str) -> bool:
         tree = read_object(repository, pending.pop())
         if tree is None:
             return False
-        for mode, entry in _TREE_ENTRY.findall(tree[1]):
+        for mode, entry in _TREE_ENTRY.findall(bytes(tree[1])):
             if mode == b"40000":
                 pending.append(entry.hex())
-            elif not os.path.exists(_file_of(repository, entry.hex())):
+            elif not os.path.exists(repository / name_of(entry.hex())):
                 return False
     return True
-
-
-def _file_of(repository: Path, oid: str) -> Path:
-    return repository / "objects" / oid[:2] / oid[2:]

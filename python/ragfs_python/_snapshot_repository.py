@@ -8,23 +8,27 @@ Thread safety: an object belongs to one call. Threads exclude each other as proc
 """
 
 import contextlib
+import io
 import json
 import os
+import re
 import shlex
 import shutil
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 from . import _extension, _host
-from ._snapshot_objects import changed_objects, commit_field, is_complete_tree, is_damaged, read_object
+from . import _snapshot_objects as objects
 
 _LOCK_TIMEOUT_S = 60
 _LOCK_POLL_S = 0.005
 _PENDING = "ragfs-pending"
 _SYNCED = "ragfs-synced"  # All objects that are older than this file are intact.
 _DAMAGED = "ragfs-damaged"
+_SSE_VARIABLES = ("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "RAGFS_S3_SSE_KMS_KEY_ID")
 # The packs are removed last, so that these commands can be repeated. The lender must be able to write the objects,
 # because it renews their times.
 _UNPACK = (
@@ -38,56 +42,63 @@ _UNPACK = (
 )
 
 
-class Repository:
-    """A repository in a bucket needs no guard, because its objects are durable and a conditional PUT moves its refs."""
+class BucketRepository:
+    """Its objects are durable, and a conditional PUT moves its refs. The methods are those of LocalRepository."""
 
-    def staging_parent(self) -> Path:
-        """The directory for temporary copies of the account's files."""
-        return Path(tempfile.gettempdir())
+    changing = collecting = removing = contextlib.nullcontext
+
+    def __init__(self, s3: dict[str, Any], account: str, bucket: Callable[[], Any]) -> None:
+        """`bucket` returns the extension's RepositoryBucket for the settings `s3`."""
+        self._name, self._bucket = s3["bucket"], bucket
+        self._prefix = f"{s3['prefix']}/{account}/" if s3["prefix"] else f"{account}/"
+        self.staging_parent, self.stamps_file = Path(tempfile.gettempdir()), None
 
     def is_missing(self) -> bool:
-        """Whether locked() would create the repository's directory."""
         return False
 
     def prepare_read(self) -> None:
-        """Raises an error if the lender would misread the repository."""
+        pass
+
+    def read_object(self, oid: str) -> tuple[str, memoryview] | None:
+        stored = self._bucket().read(self._prefix + objects.name_of(oid))
+        return objects.parse_object(io.BytesIO(stored or b""), oid)
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Excludes the other writers, and repairs the damage of a power cut."""
-        yield
-
-    @contextlib.contextmanager
-    def changing(self) -> Iterator[None]:
-        """Makes a change durable, and lets it be undone after a power cut. Needs locked()."""
-        yield
-
-    @contextlib.contextmanager
-    def collecting(self) -> Iterator[None]:
-        """For the garbage collection. It takes no lock, because it can run for long and is safe beside commits."""
-        yield
-
-    @contextlib.contextmanager
-    def removing(self) -> Iterator[None]:
-        """For the removal of the repository. Also removes the files that the lender does not know."""
+        """Takes no lock, but refuses a bucket that the lender cannot write as configured, or not safely."""
+        if variables := [name for name in _SSE_VARIABLES if os.environ.get(name)]:
+            raise RuntimeError(
+                f"OpenViking cannot store snapshots in the bucket {self._name} with the encryption that "
+                f"{variables[0]} requests. Make it the bucket's default and unset the variable, "
+                "or set git.backend to local"
+            )
+        if not self._bucket().has_conditional_writes(f"{self._prefix}refs/heads/main"):
+            raise RuntimeError(
+                f"the store of the bucket {self._name} does not enforce conditional writes, so concurrent snapshots "
+                "could replace each other; set git.backend to local"
+            )
         yield
 
 
-class LocalRepository(Repository):
-    def __init__(self, path: Path, is_durable: bool) -> None:
-        self._path, self._is_durable = path, is_durable
-
-    def staging_parent(self) -> Path:
-        return self._path
+class LocalRepository:
+    def __init__(self, path: Path, is_durable: bool, local_dir: str) -> None:
+        """`local_dir` holds the original files. It is empty for other storage."""
+        self._path, self._is_durable, self._local_dir = path, is_durable, local_dir
+        self.staging_parent, self.stamps_file = path, path / "index/.ragfs-stamps"
 
     def is_missing(self) -> bool:
+        """Whether locked() would create the repository's directory."""
         return not self._path.exists()
 
+    def read_object(self, oid: str) -> tuple[str, memoryview] | None:
+        return objects.read_object(self._path, oid)
+
     def prepare_read(self) -> None:
+        """Raises an error if the lender would misread the repository."""
         self._refuse_packs()
         if not (self._path / _PENDING).exists() or not os.access(self._path, os.W_OK):
             return
-        directory = _extension.native().RepositoryDirectory(os.fsencode(self._path))
+        directory = self._directory()
         try:
             if directory.try_lock():  # Otherwise the change is still running.
                 self._repair()
@@ -96,6 +107,7 @@ class LocalRepository(Repository):
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
+        """Excludes the other writers, and repairs the damage of a power cut."""
         self._refuse_packs()
         with self._lock():
             self._repair()
@@ -103,11 +115,13 @@ class LocalRepository(Repository):
 
     @contextlib.contextmanager
     def changing(self) -> Iterator[None]:
+        """Makes a change durable, and lets it be undone after a power cut. Needs locked()."""
         refs = self._refs()
         pending = self._path / _PENDING
         pending.write_text(json.dumps(refs))
         if self._is_durable:
-            _fsync(pending, self._path)
+            for name in (_PENDING.encode(), b"."):
+                self._directory().sync(name)
         try:
             yield
         finally:  # A call that has failed may have stored objects too.
@@ -120,6 +134,7 @@ class LocalRepository(Repository):
 
     @contextlib.contextmanager
     def collecting(self) -> Iterator[None]:
+        """For the garbage collection. It takes no lock, because it can run for long and is safe beside commits."""
         self.prepare_read()
         yield
         if self._path.exists():
@@ -127,9 +142,10 @@ class LocalRepository(Repository):
 
     @contextlib.contextmanager
     def removing(self) -> Iterator[None]:
+        """For the removal of the repository. Also removes the files that the lender does not know."""
         with self._lock():
             yield
-            for entry in [*self._path.glob("ragfs-*"), *self._path.glob("packed-refs")]:
+            for entry in [*self._path.glob("ragfs-*"), *self._path.glob("packed-refs"), *self._path.glob("index")]:
                 shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
         with contextlib.suppress(OSError):  # The directory stays if it holds other files.
             self._path.rmdir()
@@ -145,7 +161,8 @@ class LocalRepository(Repository):
     def _lock(self) -> Iterator[None]:
         # The repository holds plaintext copies of files that may be encrypted, so it is closed to other users.
         self._path.mkdir(0o700, parents=True, exist_ok=True)
-        directory = _extension.native().RepositoryDirectory(os.fsencode(self._path))
+        directory = self._directory()
+        directory.make_private(os.fsencode(self._local_dir))
         deadline = time.monotonic() + _LOCK_TIMEOUT_S
         try:
             while not directory.try_lock():  # flock() has no timeout.
@@ -159,6 +176,9 @@ class LocalRepository(Repository):
         finally:
             directory.unlock()
 
+    def _directory(self) -> Any:
+        return _extension.native().RepositoryDirectory(os.fsencode(self._path))
+
     def _ref_names(self) -> list[str]:
         return [str(file.relative_to(self._path)) for file in self._path.glob("refs/**/*") if not file.is_dir()]
 
@@ -167,14 +187,15 @@ class LocalRepository(Repository):
 
     def _new_objects(self) -> Iterator[Path]:
         synced = self._path / _SYNCED
-        return changed_objects(self._path, synced.stat().st_mtime_ns if synced.exists() else 0)
+        return objects.changed_objects(self._path, synced.stat().st_mtime_ns if synced.exists() else 0)
 
     def _sync(self) -> None:
         if not self._is_durable:
             return
-        directory = _extension.native().RepositoryDirectory(os.fsencode(self._path))
-        if not directory.is_local():  # syncfs() may not reach the server.
-            _fsync(*self._new_objects(), *(self._path / ref for ref in self._ref_names()))
+        directory = self._directory()
+        # On a network volume, syncfs() may not reach the server.
+        for name in () if directory.is_local() else (*self._new_objects(), *self._ref_names()):
+            directory.sync(os.fsencode(name))
         directory.sync_file_system()
 
     def _finish(self) -> None:
@@ -183,37 +204,48 @@ class LocalRepository(Repository):
 
     def _repair(self) -> None:
         """Looks for damage even without a pending change, because other modules leave no record of theirs."""
-        damaged = [file for file in self._new_objects() if is_damaged(file)]
+        conditions = {file: objects.condition_of(file) for file in self._new_objects()}
+        damaged = [file for file, condition in conditions.items() if condition == "damaged"]
+        if not damaged and not (self._path / _PENDING).exists():
+            return
+        current = self._refs()
+        try:
+            recorded = json.loads((self._path / _PENDING).read_bytes())
+        except (FileNotFoundError, ValueError):  # A record that was never synced means that the change had not begun.
+            recorded = current
+        moved = [ref for ref in current.keys() | recorded.keys() if current.get(ref) != recorded.get(ref)]
+        if "unknown" in conditions.values() or not self._has_known_layout([current.get(ref, "") for ref in moved]):
+            _host.log.warning("snapshots: not repairing %s after a crash, because its format is unknown", self._path)
+            damaged, moved = [], []
         for file in damaged:
             _host.log.warning("snapshots: moving the damaged object %s to %s", file, self._path / _DAMAGED)
             (self._path / _DAMAGED).mkdir(exist_ok=True)
             file.replace(self._path / _DAMAGED / (file.parent.name + file.name))
-        try:
-            recorded = json.loads((self._path / _PENDING).read_bytes())
-        except FileNotFoundError:
-            return
-        except ValueError:
-            recorded = self._refs()  # The record was never synced, so the change had not begun.
-        current = self._refs()
-        moved = [ref for ref in current.keys() | recorded.keys() if current.get(ref) != recorded.get(ref)]
         lost = [ref for ref in moved if self._is_lost(current.get(ref, ""), recorded.get(ref, ""), bool(damaged))]
         if lost:
             _host.log.warning("snapshots: undoing an incomplete change of %s in %s", ", ".join(lost), self._path)
         self._reset({ref: recorded.get(ref) for ref in lost})
+        self.stamps_file.unlink(missing_ok=True)  # It may have survived, although the removal of an index has not.
         self._sync()
-        self._finish()
+        if (self._path / _PENDING).exists():
+            self._finish()
+
+    def _has_known_layout(self, oids: list[str]) -> bool:
+        """`oids` are the contents of refs. A power cut may have left only a part of one, or zeros."""
+        has_shards = all(re.fullmatch(r"[0-9a-f]{2}|info|pack", entry.name) for entry in self._path.glob("objects/*"))
+        return has_shards and all(re.fullmatch(r"[0-9a-f]{0,40}\0*", oid) for oid in oids)
 
     def _is_lost(self, oid: str, previous: str, has_damage: bool) -> bool:
         """Whether the change of a ref from `previous` to `oid` has survived only in part."""
-        found = read_object(self._path, oid)
+        found = self.read_object(oid)
         if found is None:
             return True
         kind, content = found
         if kind != "commit":  # The record of deleted snapshots is a blob that names other blobs.
             return has_damage
         # With another parent, a module without this repair has made further commits, which must stay.
-        is_successor = commit_field(content, "parent") == previous
-        return is_successor and not is_complete_tree(self._path, commit_field(content, "tree"))
+        is_successor = objects.commit_field(content, "parent") == previous
+        return is_successor and not objects.is_complete_tree(self._path, objects.commit_field(content, "tree"))
 
     def _reset(self, refs: dict[str, str | None]) -> None:
         """Needs no atomic write, because the record of the pending change stays until the next sync."""
@@ -225,10 +257,4 @@ class LocalRepository(Repository):
                 (self._path / ref).write_text(oid + "\n", "latin-1")
 
 
-def _fsync(*paths: Path) -> None:
-    for path in paths:
-        fd = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+Repository = BucketRepository | LocalRepository

@@ -1,27 +1,25 @@
 """Restores a snapshot through our client, so that its cache, backups, syncs and locks apply.
 
-The lender moves the branch and writes the files into a temporary tree, from which our client copies them. A repeated
-restore does nothing, because it compares commits and not files. So everything that can refuse the restore is checked
-before the branch moves, and afterwards every file is tried.
+A client of the lender without a mount moves the branch, and reports the paths that it could not change. Our client then
+changes them. A repeated restore does nothing, because it compares commits and not files. So everything that can refuse
+the restore is checked before the branch moves, and afterwards every file is tried.
 Thread safety: an object belongs to one call.
 """
 
 import contextlib
+import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from typing import Any
 
-from . import _host
+from . import _extension, _host
 from ._lender import LenderClient
-from ._snapshot_files import AccountFiles, ancestors_of, is_absence, is_own_file
+from ._snapshot_files import AccountFiles, ancestors_of, is_absence
 from ._snapshot_objects import blob_id
 from ._snapshot_repository import Repository
-from ._snapshot_retries import with_retries
-from ._snapshot_staging import Opener, staging_client
 
 _DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
-
 _PARTIAL = "GitRestoreWritebackPartialError"
 _STALL_S = 10
 
@@ -29,7 +27,7 @@ _STALL_S = 10
 def plan_restore(history: LenderClient, arguments: dict[str, Any]) -> dict[str, Any]:
     """The result of a dry run. Upstream's module may have committed our own files, which must never be restored."""
     plan: dict[str, Any] = history.call("git_restore", **{**arguments, "dry_run": True})
-    diff = plan["diff"]
+    diff, is_own_file = plan["diff"], _extension.native().is_own_file
     plan["has_changes"] = bool(diff["to_write"] or diff["to_delete"])
     diff["to_write"] = [item for item in diff["to_write"] if not is_own_file(item["path"])]
     for key in ("to_delete", "unchanged"):
@@ -39,27 +37,26 @@ def plan_restore(history: LenderClient, arguments: dict[str, Any]) -> dict[str, 
 
 class Restore:
     def __init__(
-        self, history: LenderClient, files: AccountFiles, arguments: dict[str, Any], plan: dict[str, Any]
+        self, history: LenderClient, repository: Repository, files: AccountFiles, arguments: dict[str, Any], plan: Any
     ) -> None:
-        self._history, self._files, self._plan = history, files, plan
+        self._history, self._repository, self._files, self._plan = history, repository, files, plan
         # The lease in `ctx` means nothing to the lender. The source may be a branch that moves meanwhile.
-        self._arguments = {**arguments, "ctx": None, "source_commit": self._plan["source"]}
+        self._arguments = {**arguments, "ctx": None, "source_commit": plan["source"]}
         self._directory = arguments.get("project_dir") or ""
         prefix = f"{self._directory}/" if self._directory else ""
-        self._blobs = {prefix + item["path"]: item["oid"] for item in self._plan["diff"]["to_write"]}
-        self._deletions = [prefix + path for path in self._plan["diff"]["to_delete"]]
+        self._blobs = {prefix + item["path"]: item["oid"] for item in plan["diff"]["to_write"]}
+        self._deletions = [prefix + path for path in plan["diff"]["to_delete"]]
         self._stall: str | None = None
 
-    def run(self, open_lender: Opener, repository: Repository) -> dict[str, Any]:
+    def run(self) -> dict[str, Any]:
         if not self._plan["has_changes"]:
             return {"result": "noop", "head": self._plan["head"], "source": self._plan["source"]}
         self._check_locks()
-        with staging_client(open_lender, repository.staging_parent()) as staging:
-            return _without_interrupts(lambda: self._apply(staging, repository))
+        return _without_interrupts(self._apply)
 
     def _check_locks(self) -> None:
         files = self._files
-        files.client._native._acquire_writer_locks(files.absolute(self._directory))
+        files.client._acquire_writer_locks(files.absolute(self._directory))
         if files.ctx.get("lease_ref") or files.ctx.get("disable_auto_pathlock") == "true":
             return
 
@@ -74,25 +71,18 @@ class Restore:
 
         files.each(check, [*self._blobs, *self._deletions])
 
-    def _apply(self, staging: LenderClient, repository: Repository) -> dict[str, Any]:
-        with repository.changing():
-            result = with_retries(lambda: self._move_branch(staging))
-        if result.get("result") == "noop":
-            return result
-        # The temporary tree is not the real one, so the files that have failed there are tried too.
+    def _apply(self) -> dict[str, Any]:
+        result = self._move_branch()
         writes = [*result["written_paths"], *(path for path, _ in result.pop("failed_writes", ()))]
         deletions = [*result["deleted_paths"], *(path for path, _ in result.pop("failed_deletes", ()))]
+        is_own_file = _extension.native().is_own_file
         writes, deletions = (sorted(path for path in paths if not is_own_file(path)) for paths in (writes, deletions))
-
-        def write(path: str) -> None:
-            self._write(path, self._content(staging, path))
-
-        failed_writes = self._try_each(write, writes)
+        failed_writes = self._try_each(self._write, writes)
         failed_deletes = self._try_each(self._delete, deletions)
         deleted = [path for path in deletions if path not in failed_deletes]
         self._remove_empty_ancestors(deleted)
         if deleted:  # One of these files or directories may have been in the way of a write.
-            failed_writes = self._try_each(write, list(failed_writes))
+            failed_writes = self._try_each(self._write, list(failed_writes))
         written = [path for path in writes if path not in failed_writes]
         result |= {"written": len(written), "deleted": len(deleted), "written_paths": written, "deleted_paths": deleted}
         if not failed_writes and not failed_deletes:
@@ -106,18 +96,23 @@ class Restore:
             result,
         )
 
-    def _move_branch(self, staging: LenderClient) -> dict[str, Any]:
+    def _move_branch(self) -> dict[str, Any]:
         try:
-            return dict(staging.call("git_restore", **self._arguments))
+            with self._repository.changing():
+                result: dict[str, Any] = self._history.call("git_restore", **self._arguments)
+            if result["result"] != "noop":  # Otherwise an earlier attempt, or another restore, has moved the branch.
+                return result
         except Exception as error:
             if _host.is_error(error, _PARTIAL):
                 return {key: value for key, value in vars(error).items() if key != "task_id"}
-            # If the response of an object store is lost, the lender reports an error although the branch has moved.
-            after = plan_restore(self._history, self._arguments)
-            if after["has_changes"]:
+            # The branch may have moved all the same, as when the response of an object store is lost.
+            if (result := plan_restore(self._history, self._arguments))["has_changes"]:
                 raise
+            _host.log.warning(
+                "snapshots: continuing a restore, whose branch has moved despite an error: %s", str(error)
+            )
         return {
-            "new_commit_oid": after["head"],
+            "new_commit_oid": result["head"],
             "source_commit": self._plan["source"],
             "parent_commit": self._plan["head"],
             "unchanged": len(self._plan["diff"]["unchanged"]),
@@ -125,26 +120,24 @@ class Restore:
             "deleted_paths": self._deletions,
         }
 
-    def _content(self, staging: LenderClient, path: str) -> bytes:
-        # The temporary tree saves a lookup in the commit for each file. If it lacks the file, the lookup says why.
-        with contextlib.suppress(Exception):
-            data: bytes = staging.call("read", self._files.absolute(path), ctx={"account_id": self._files.account})
-            if blob_id(data) == self._blobs.get(path):
-                return data
+    def _content(self, path: str) -> bytes | memoryview:
+        if path in self._blobs and (found := self._repository.read_object(self._blobs[path])):
+            return found[1]
+        # This lookup takes several requests and refuses some names. But it knows every format, or says what is wrong.
         shown = self._history.call("git_show", account=self._files.account, target_ref=self._plan["source"], path=path)
-        if blob_id(shown["bytes"]) != shown["oid"]:
+        if len(shown["oid"]) == len(blob_id(b"")) and blob_id(shown["bytes"]) != shown["oid"]:
             raise RuntimeError(f"the object {shown['oid']} of the snapshot is damaged")
         return bytes(shown["bytes"])
 
-    def _write(self, path: str, data: bytes) -> None:
-        files = self._files
+    def _write(self, path: str) -> None:
+        files, data = self._files, self._content(path)
         if files.ctx.get("disable_auto_pathlock") == "true":  # Otherwise the write creates the parents.
-            files.client.ensure_parent_dirs(files.absolute(path), ctx=files.ctx)
-        files.client._routes.write_without_hooks(files.absolute(path), data, _DEFAULT_MAX_RETRIES, files.ctx)
+            files.client.ensure_parent_dirs(files.absolute(path), "755", files.ctx)
+        files.client.write(files.absolute(path), data, _DEFAULT_MAX_RETRIES, files.ctx)
 
     def _delete(self, path: str) -> None:
         try:
-            self._files.client.rm(self._files.absolute(path), ctx=self._files.ctx)
+            self._files.client.rm(self._files.absolute(path), False, self._files.ctx)
         except Exception as error:
             if not is_absence(error):
                 raise
@@ -154,7 +147,7 @@ class Restore:
             if self._files.is_directory(path):  # A restored file may have replaced it.
                 self._delete(path)
 
-        ancestors = ancestors_of(deleted)
+        ancestors = ancestors_of(deleted) - {self._directory, *ancestors_of([self._directory])}
         for depth in sorted({path.count("/") for path in ancestors}, reverse=True):
             # A directory that is not empty refuses its removal.
             self._try_each(remove, [path for path in ancestors if path.count("/") == depth])
@@ -165,34 +158,43 @@ class Restore:
         After a step that fails slowly, no other is tried, because a server that does not respond would cost one
         timeout for each file.
         """
+        errors: dict[str, str] = {}
 
-        def attempt(path: str) -> str | None:
+        def attempt(path: str) -> None:
             if self._stall:
-                return f"not attempted after an earlier failure: {self._stall}"
+                errors[path] = f"not attempted after an earlier failure: {self._stall}"
+                return
             began = time.monotonic()
             try:
                 step(path)
             except Exception as error:
+                errors[path] = f"vfs: {error}"
                 if time.monotonic() - began > _STALL_S:
                     self._stall = str(error)
-                return f"vfs: {error}"
-            return None
 
-        return {path: error for path, error in zip(paths, self._files.each(attempt, paths), strict=True) if error}
+        self._files.each(attempt, paths)
+        return dict(sorted(errors.items()))
 
 
 def _without_interrupts(work: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-    """Runs `work` on another thread, where no signal handler runs. An interrupt is raised when the work has ended."""
-    interrupt = None
-    with ThreadPoolExecutor(1, "ragfs-restore") as pool:
-        # The pool does not wait for a thread whose start was interrupted, so the thread starts without the work.
-        pool.submit(lambda: None).result()
-        future = pool.submit(work)
-        while not future.done():
-            try:
+    """Runs `work` where no signal handler runs. An interrupt is raised when the work has ended."""
+    if threading.current_thread() is not threading.main_thread():
+        return work()
+    future = Future[dict[str, Any]]()
+
+    def run() -> None:
+        try:
+            if future.set_running_or_notify_cancel():
+                future.set_result(work())
+        except BaseException as error:
+            future.set_exception(error)
+
+    try:
+        threading.Thread(target=run, name="ragfs-restore").start()
+        wait([future])
+    except BaseException as interrupt:
+        while not future.cancel() and not future.done():  # Only work that has not begun can be cancelled.
+            with contextlib.suppress(BaseException):
                 wait([future])
-            except BaseException as error:
-                interrupt = error
-    if interrupt:
-        raise interrupt from future.exception()
+        raise interrupt from (None if future.cancelled() else future.exception())
     return future.result()

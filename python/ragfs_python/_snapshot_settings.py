@@ -26,10 +26,15 @@ class SnapshotSettings:
     backend: str = "local"
     base_dir: Path | None = None  # set if snapshots are enabled in a directory
     s3: dict[str, Any] | None = None  # set, with all its defaults, if snapshots are enabled in a bucket
+    has_log_server: bool = False  # The lender's index of the history is in a database server.
 
     @property
     def enabled(self) -> bool:
         return bool(self.base_dir or self.s3)
+
+    @property
+    def lacks_keys(self) -> bool:
+        return bool(self.s3 and not (self.s3["access_key"] and self.s3["secret_key"]))
 
 
 def parse_settings(text: str) -> SnapshotSettings:
@@ -49,9 +54,12 @@ def parse_settings(text: str) -> SnapshotSettings:
     storage = _field(section, backend, {})
     # The lender's SQL index of the history needs a path. OpenViking always passes one, but other programs need not.
     section["snapshot"] = {"log": {"provider": "none"}, **_field(section, "snapshot", {})}
+    has_log_server = _field(section["snapshot"], "log", {}).get("provider", "sqlite") not in ("none", "sqlite")
     if backend == "local":
         base_dir = Path(_required_text(storage, "base_dir")).absolute()
-        return SnapshotSettings({**section, "local": {"base_dir": str(base_dir)}}, backend, base_dir=base_dir)
+        return SnapshotSettings(
+            {**section, "local": {"base_dir": str(base_dir)}}, backend, base_dir, None, has_log_server
+        )
     s3 = {key: _required_text(storage, key) for key in ("bucket", "region")}
     s3 |= {key: _field(storage, key, default) for key, default in _S3_DEFAULTS.items()}
     s3["prefix"] = s3["prefix"].rstrip("/")
@@ -62,7 +70,7 @@ def parse_settings(text: str) -> SnapshotSettings:
     if not (s3["access_key"] and s3["secret_key"]) and not os.environ.get("AWS_SESSION_TOKEN"):
         s3["access_key"] = os.environ.get("AWS_ACCESS_KEY_ID", "")
         s3["secret_key"] = os.environ.get("AWS_SECRET_ACCESS_KEY", "")
-    return SnapshotSettings({**section, "s3": {**storage, **s3}}, backend, s3=s3)
+    return SnapshotSettings({**section, "s3": {**storage, **s3}}, backend, None, s3, has_log_server)
 
 
 def endpoint_variable() -> str:

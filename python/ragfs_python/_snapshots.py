@@ -4,63 +4,80 @@ Three kinds of the lender's clients share the repository. None has a cache, back
 - The history client has no mount, so no call, not even one of a later version, can change a file behind our cache. It
   lives until close(), because it runs the garbage collection in the background.
 - The storage client has our storage mounted, and only commits (_snapshot_commit.py).
-- A staging client has a temporary tree, and lives for one commit or restore (_snapshot_staging.py).
+- A client for a temporary copy lives for one commit (_snapshot_copy.py).
 
+The lender's constructor holds the GIL while it waits for a server. So the clients that need a server are constructed
+at the start, and the later ones get settings with which they contact none.
 Thread safety: all methods may be called from any thread.
 """
 
+import codecs
 import contextlib
+import copy
+import functools
 import os
-from collections.abc import Iterator, Mapping
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any, Literal
 
-from . import _host
+from . import _extension, _host
+from ._extension import Client
 from ._lender import Arguments, LenderClient, Mount
-from ._snapshot_commit import (
-    commit_copy,
-    has_plain_rules,
-    is_explicit_bucket,
-    prepare_bucket,
-    is_plain_directory,
-    reading,
-)
-from ._snapshot_files import IGNORE_FILE, AccountFiles
-from ._snapshot_repository import LocalRepository, Repository
+from ._snapshot_commit import is_explicit_bucket, prepare_bucket, prepare_directory
+from ._snapshot_copy import commit_copy
+from ._snapshot_files import IGNORE_FILE, AccountFiles, reading
+from ._snapshot_repository import BucketRepository, LocalRepository, Repository
 from ._snapshot_restore import Restore, plan_restore
-from ._snapshot_retries import RetryingClient
 from ._snapshot_settings import parse_settings
-
-if TYPE_CHECKING:
-    from ._client import RAGFSBindingClient
 
 _READERS = ("git_show", "git_log", "git_diff_paths", "git_path_is_file")
 _RESTORE_KEYWORDS = {"account", "branch", "source_commit", "project_dir", "allow_missing_source", "message", "dry_run"}
 _RESTORE_KEYWORDS |= {"author_name", "author_email", "ctx"}
-_SSE_VARIABLES = ("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "RAGFS_S3_SSE_KMS_KEY_ID")
 _S3_THREADS = 32
 _OTHER_THREADS = 4
+_ATTEMPTS = 8
+_HISTORY, _UNMOUNTED = "history", "unmounted"
+
+
+class _RetryingClient(LenderClient):
+    """Repeats a call after a broken connection to the object store, which the lender does not.
+
+    MinIO resets a connection after it has rejected the PUT of an object that exists, and the lender then reuses it.
+    Objects are named by their content, so writing one again is safe. An error of a ref is never repeated.
+    """
+
+    def call(self, name: str, /, *args: Any, **kwargs: Any) -> Any:
+        for _ in range(_ATTEMPTS - 1):
+            try:
+                return super().call(name, *args, **kwargs)
+            except RuntimeError as error:
+                if not (str(error).startswith("object store error") and "DispatchFailure" in str(error)):
+                    raise
+        return super().call(name, *args, **kwargs)
 
 
 class Snapshots:
-    def __init__(self, arguments: Arguments, mounts: Mapping[str, Mount], resolved: dict[str, Any]) -> None:
-        """`mounts` is the client's live table, by path. `resolved` has the settings that the extension has read."""
-        self._arguments, self._mounts = arguments, mounts
-        self._settings = parse_settings(resolved["git"])
+    def __init__(self, arguments: Arguments, mounts: Mapping[str, Mount], native: Client, calls: Client) -> None:
+        """`mounts` is the client's live table, by path. `calls` is `native` with the locks that the client uses."""
+        self._arguments, self._mounts, self._calls, resolved = arguments, mounts, calls, native._settings()
+        self._settings = settings = parse_settings(resolved["git"])
         self._is_durable, self._is_encrypted = resolved["durability"] != "none", resolved["has_keys"]
-        self._is_for_openviking = _host.is_caller()
-        self._pid = os.getpid()
-        # The key None stands for the history client, and the text of a mount for its storage client.
-        self._lenders: dict[str | None, LenderClient] = {}
-        self._has_checked_bucket = False
+        self._key = arguments.sections("encryption").get("encryption")
+        self._is_for_openviking, self._pid = _host.is_caller(), os.getpid()
+        self._bucket = functools.cache(lambda: _extension.native().RepositoryBucket(native, settings.s3))
+        self._lenders: dict[str, LenderClient] = {}  # The key of a storage client is the text of its mount.
+        if not settings.lacks_keys and (settings.s3 or settings.has_log_server):
+            with contextlib.suppress(Exception):  # The first call tries again, and then reports the error.
+                self._history()
+                if settings.has_log_server:
+                    self._lenders[_UNMOUNTED] = self._open("first storage", self._key)
 
-    def call(self, client: "RAGFSBindingClient", name: str, arguments: dict[str, Any]) -> Any:
-        """Runs the method `name` of `client`, which starts with "git_"."""
+    def call(self, name: str, arguments: dict[str, Any]) -> Any:
+        """Runs the method `name` of the client, which starts with "git_"."""
         if name == "git_diff_text":  # It compares two strings, and needs no repository.
             return self._history().call(name, **arguments)
         if not self._settings.enabled:
             raise _host.error("AGFSNotSupportedError", "git feature disabled")
-        if (s3 := self._settings.s3) and not (s3["access_key"] and s3["secret_key"]):
+        if (s3 := self._settings.s3) and self._settings.lacks_keys:
             raise RuntimeError(
                 f"git.s3: no credentials for bucket {s3['bucket']}. OpenViking's snapshots cannot use a profile, "
                 "a role or a session token; set git.s3.access_key and secret_key, or set git.backend to local"
@@ -70,8 +87,10 @@ class Snapshots:
             raise AttributeError(f"the installed OpenViking has no method {name}()")
         if not isinstance(arguments.get("account"), str):
             return history.call(name, **arguments)
-        with _repository_errors():
-            return self._call_for_account(client, history, name, arguments)
+        try:
+            return self._call_for_account(history, name, arguments)
+        except OSError as error:  # OpenViking would take a FileNotFoundError for a missing snapshot.
+            raise RuntimeError(f"snapshots: i/o error: {error}") from error
 
     def health(self) -> dict[str, str]:
         """The keys that health() adds."""
@@ -80,43 +99,40 @@ class Snapshots:
 
     def close(self) -> None:
         """Ends the work in the background. A later call starts new clients."""
+        self._bucket.cache_clear()
         lenders, self._lenders = self._lenders, {}
         for lender in lenders.values():
             lender.close()
 
-    def _call_for_account(
-        self, client: "RAGFSBindingClient", history: LenderClient, name: str, arguments: dict[str, Any]
-    ) -> Any:
+    def _call_for_account(self, history: LenderClient, name: str, arguments: dict[str, Any]) -> Any:
         account = arguments["account"]
         history.call("git_log", account=account, branch="main", limit=0)  # checks the name, which becomes a path
-        base_dir = self._settings.base_dir
-        repository = LocalRepository(base_dir / account, self._is_durable) if base_dir else Repository()
+        repository = self._repository(account)
         if name == "git_restore":
-            return self._restore(client, repository, arguments)
+            return self._restore(repository, arguments)
         if name in _READERS or (name == "git_delete" and (arguments.get("dry_run") or repository.is_missing())):
             repository.prepare_read()
             return history.call(name, **arguments)
         if name in ("git_gc", "git_remove_account"):
             with repository.collecting() if name == "git_gc" else repository.removing():
                 return history.call(name, **arguments)
-        self._check_bucket(client, account)
         with repository.locked(), repository.changing():
             if name == "git_commit":
-                return self._commit(self._files(client, account), repository, arguments)
+                return self._commit(self._files(account), repository, arguments)
             return history.call(name, **arguments)
 
     def _commit(self, files: AccountFiles, repository: Repository, arguments: dict[str, Any]) -> Any:
         paths = _checked_paths(self._history(), arguments)
-        if lender := reading(lambda: self._storage_client(files, paths)):
+        if lender := reading(lambda: self._storage_client(files, repository, paths)):
             try:
                 return lender.call("git_commit", **arguments)
             except RuntimeError as error:
                 # The lender fails if a file vanishes, or was encrypted with an earlier key. Our client handles both.
                 if not str(error).startswith("vfs:"):
                     raise
-        return commit_copy(self._open, repository.staging_parent(), files, paths, arguments)
+        return commit_copy(functools.partial(self._open, "copy"), repository.staging_parent, files, paths, arguments)
 
-    def _restore(self, client: "RAGFSBindingClient", repository: Repository, arguments: dict[str, Any]) -> Any:
+    def _restore(self, repository: Repository, arguments: dict[str, Any]) -> Any:
         # The lender ignores unknown keywords, so a misspelled `dry_run` would change the files. OpenViking may pass
         # keywords that are newer than this list.
         unknown = sorted(arguments.keys() - _RESTORE_KEYWORDS)
@@ -130,90 +146,75 @@ class Snapshots:
             plan = plan_restore(self._history(), arguments)
             del plan["has_changes"]
             return plan
-        self._check_bucket(client, arguments["account"])
         if repository.is_missing():
             plan_restore(self._history(), arguments)  # fails before the lock creates a directory
         with repository.locked():
             plan = plan_restore(self._history(), arguments)  # also checks the arguments
-            files = self._files(client, arguments["account"], arguments.get("ctx"))
-            return Restore(self._history(), files, arguments, plan).run(self._open, repository)
+            files = self._files(arguments["account"], arguments.get("ctx"))
+            return Restore(self._history(), repository, files, arguments, plan).run()
 
-    def _check_bucket(self, client: "RAGFSBindingClient", account: str) -> None:
-        """Refuses to change a repository in S3 that the lender cannot write as configured, or not safely."""
-        s3 = self._settings.s3
-        if not s3 or self._has_checked_bucket:
-            return
-        if variables := [name for name in _SSE_VARIABLES if os.environ.get(name)]:
-            raise RuntimeError(
-                f"OpenViking cannot store snapshots in the bucket {s3['bucket']} with the encryption that "
-                f"{variables[0]} requests. Make it the bucket's default and unset the variable, "
-                "or set git.backend to local"
-            )
-        if not client._native._has_conditional_writes(s3, f"{s3['prefix']}/{account}/refs/heads/main".lstrip("/")):
-            raise RuntimeError(
-                f"the store of the bucket {s3['bucket']} does not enforce conditional writes, so concurrent snapshots "
-                "could replace each other; set git.backend to local"
-            )
-        self._has_checked_bucket = True
+    def _repository(self, account: str) -> Repository:
+        if not self._settings.base_dir:
+            return BucketRepository(self._settings.s3 or {}, account, self._bucket)
+        mount = self._mounts.get("/local")
+        local_dir = str(mount.parameters.get("local_dir", "")) if mount else ""
+        return LocalRepository(self._settings.base_dir / account, self._is_durable, local_dir)
 
-    def _files(self, client: "RAGFSBindingClient", account: str, ctx: dict[str, str] | None = None) -> AccountFiles:
+    def _files(self, account: str, ctx: dict[str, str] | None = None) -> AccountFiles:
         has_bucket = any(mount.fstype == "s3fs" for mount in list(self._mounts.values()))
-        return AccountFiles(client, account, _S3_THREADS if has_bucket else _OTHER_THREADS, ctx)
+        return AccountFiles(self._calls, account, _S3_THREADS if has_bucket else _OTHER_THREADS, ctx)
 
-    def _storage_client(self, files: AccountFiles, paths: list[str]) -> LenderClient | None:
+    def _storage_client(self, files: AccountFiles, repository: Repository, paths: list[str]) -> LenderClient | None:
         """A client of the lender that sees the same files at `paths` as ours, if there can be one."""
         mounts = [mount for mount in list(self._mounts.values()) if f"{mount.path}/".startswith(f"{files.root}/")]
         mount = self._mounts.get("/local")
-        key = self._arguments.sections("encryption").get("encryption")
-        if mounts or not mount or mount.fstype not in ("localfs", "s3fs") or (self._is_encrypted and not key):
+        if mounts or not mount or mount.fstype not in ("localfs", "s3fs") or (self._is_encrypted and not self._key):
             return None
-        is_local = mount.fstype == "localfs"
-        if is_local and not is_plain_directory(mount.parameters["local_dir"], files, paths):
+        # The lender takes a byte order mark for a part of the first rule, and then commits what that rule excludes.
+        if (files.read(IGNORE_FILE) or b"").startswith(codecs.BOM_UTF8):
             return None
-        if not is_local and not is_explicit_bucket(mount.parameters):
+        if mount.fstype == "s3fs":
+            lender = self._mounted(mount) if is_explicit_bucket(mount.parameters) else None
+            return lender if lender and prepare_bucket(lender, files, paths) else None
+        is_ready = prepare_directory(str(mount.parameters["local_dir"]), files.account, paths, repository.stamps_file)
+        return self._mounted(mount) if is_ready else None
+
+    def _mounted(self, mount: Mount) -> LenderClient | None:
+        if lender := self._kept(repr(mount)):
+            return lender
+        lender = self._lenders.pop(_UNMOUNTED, None) or self._open("storage", self._key)
+        try:
+            lender.call("mount", mount.fstype, "/local", mount.uncached_parameters())
+        except Exception as error:
+            _host.log.info("snapshots: OpenViking's module cannot mount /local, so its files are copied: %s", error)
+            self._lenders[_UNMOUNTED] = lender
             return None
-        if not has_plain_rules(files.read(IGNORE_FILE)):
-            return None
-        lender = self._kept(repr(mount))
-        if not lender:
-            # The lender's index takes a file with the same size and time for unchanged. That is wrong after an edit
-            # that keeps the time, so the index is used only where it saves a request for each file.
-            lender = self._open(encryption=key, has_index=not is_local or bool(self._settings.s3))
-            try:
-                lender.call("mount", mount.fstype, "/local", mount.uncached_parameters())
-            except Exception as error:
-                _host.log.info("snapshots: OpenViking's module cannot mount /local, so its files are copied: %s", error)
-                return None
-            self._lenders[repr(mount)] = lender
-        return lender if is_local or prepare_bucket(lender, files, paths) else None
+        self._lenders[repr(mount)] = lender
+        return lender
 
     def _history(self) -> LenderClient:
         # Two threads may both open a client, of which one is then dropped. A mutex would be held across I/O.
-        return self._kept(None) or self._lenders.setdefault(None, self._open())
+        return self._kept(_HISTORY) or self._lenders.setdefault(_HISTORY, self._open("history"))
 
-    def _kept(self, key: str | None) -> LenderClient | None:
+    def _kept(self, key: str) -> LenderClient | None:
         """A child of fork() lacks the threads of the inherited clients, so it opens its own."""
-        lender = self._lenders.get(key)
-        if lender and lender.is_inherited:
+        if any(lender.is_inherited for lender in list(self._lenders.values())):
             self._lenders = {}
-            return None
-        return lender
+        return self._lenders.get(key)
 
-    def _open(
-        self, encryption: dict[str, Any] | None = None, has_index: bool = True, base_dir: Path | None = None
-    ) -> LenderClient:
-        """A new client without mounts. `base_dir` selects a scratch repository in place of the real one."""
-        git = dict(self._settings.section or {})
-        if base_dir:
-            git = {"enabled": True, "local": {"base_dir": str(base_dir)}}
-        if not has_index:
-            git["tuning"] = {**git.get("tuning", {}), "commit_index_enabled": False}
-        # SQLite cannot share a database with a parent that had it open during fork(). The lender then reads the
-        # history from the repository, and other processes add the missing commits to the database.
-        if base_dir or os.getpid() != self._pid:
-            git["snapshot"] = {**git.get("snapshot", {}), "log": {"provider": "none"}}
+    def _open(self, role: Literal["history", "first storage", "storage", "copy"], key: Any = None) -> LenderClient:
+        """A new client without mounts. `key` is its section `encryption`."""
+        git = copy.deepcopy(self._settings.section or {})
+        if role == "copy":
+            git.setdefault("tuning", {})["commit_index_enabled"] = False
+        if role != "history" or self._settings.lacks_keys:  # The collection would need the bucket's versioning.
+            git.setdefault("snapshot", {})["gc"] = {"enabled": False}
+        # SQLite cannot share a database with a parent that had it open during fork(). Without its database, the lender
+        # reads the history from the repository, and other clients add the missing commits to the database.
+        if os.getpid() != self._pid or (self._settings.has_log_server and role in ("storage", "copy")):
+            git.setdefault("snapshot", {})["log"] = {"provider": "none"}
         config = {**self._arguments.sections(), "git": git, "pathlock": {"provider": "memory"}}
-        return RetryingClient({**config, "encryption": encryption} if encryption else config)
+        return _RetryingClient({**config, "encryption": key} if key else config)
 
 
 def _checked_paths(history: LenderClient, arguments: dict[str, Any]) -> list[str]:
@@ -226,12 +227,3 @@ def _checked_paths(history: LenderClient, arguments: dict[str, Any]) -> list[str
     for path in paths:
         history.call("git_log", account=arguments["account"], branch="main", limit=0, paths=[path])
     return list(paths)
-
-
-@contextlib.contextmanager
-def _repository_errors() -> Iterator[None]:
-    """OpenViking would take a FileNotFoundError for a missing snapshot, so this raises the lender's class."""
-    try:
-        yield
-    except OSError as error:
-        raise RuntimeError(f"snapshots: i/o error: {error}") from error

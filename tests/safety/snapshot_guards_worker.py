@@ -6,6 +6,7 @@ import fcntl
 import itertools
 import json
 import os
+import shutil
 import signal
 import sys
 import threading
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from harness.git_client import AUTHOR, MAIN, RAGFSBindingClient, failure, open_client, put
 from harness.support import wait_until
-from ragfs_python import _lender, _snapshot_repository, _snapshot_restore  # isort: skip (git_client prepares them)
+from ragfs_python import _lender, _snapshot_copy, _snapshot_repository, _snapshot_restore, _snapshots  # isort: skip
 from ragfs_python._snapshot_objects import blob_id
 
 WORK = Path(sys.argv[2])
@@ -24,6 +25,10 @@ GIT = {"enabled": True, "local": {"base_dir": str(REPOSITORY.parent)}, "snapshot
 OLD_TEMP, LOCK = ".ragfs-tmp-0123abcd-00000001-0123456789abcdef", ".ragfs-tmp-00000000-00000000-0000000000000000"
 ACME = {"account_id": "acme"}
 ROOT.mkdir(exist_ok=True)
+if os.environ.get("NEXT_LENDER"):
+    import next_lender
+
+    next_lender.install()
 
 
 def local_client(**sections):
@@ -33,6 +38,12 @@ def local_client(**sections):
 def mounted(plugin: str, parameters: dict):
     client = RAGFSBindingClient(config={"service_name": "s", "git": GIT})
     client.mount(plugin, "/local", parameters)
+    return client
+
+
+def upstreams_client():
+    client = _lender.LenderClient({"service_name": "s", "git": GIT})
+    client.call("mount", "localfs", "/local", {"local_dir": str(ROOT)})
     return client
 
 
@@ -93,9 +104,7 @@ def own_files_are_neither_stored_nor_restored():
     snapshot(client, {"d/f": b"22"})
     assert stored(client) == {"d/f": b"22"}
 
-    theirs = _lender.LenderClient({"service_name": "s", "git": GIT})
-    theirs.call("mount", "localfs", "/local", {"local_dir": str(ROOT)})
-    polluted = theirs.call("git_commit", **AUTHOR, message="by upstream's module")["commit_oid"]
+    polluted = upstreams_client().call("git_commit", **AUTHOR, message="by upstream's module")["commit_oid"]
     assert len(stored(client)) == 3
     assert client.git_restore(**AUTHOR, source_commit=first, dry_run=True)["diff"]["to_delete"] == []
     assert client.git_restore(**AUTHOR, source_commit=first)["deleted_paths"] == []
@@ -127,6 +136,207 @@ def links_do_not_lead_out_of_the_mount():
     result = client.git_commit(**AUTHOR, message="m")
     assert stored(client) == {"d/alias": b"inside", "d/f": b"inside"} and result["ignored"] == 2
     assert not list(REPOSITORY.glob(f"objects/*/{blob_id(b'outside')[2:]}"))
+
+
+def only_a_link_that_the_lender_misreads_needs_a_copy():
+    client, copies = local_client(), []
+    commit_copy = _snapshots.commit_copy
+    _snapshots.commit_copy = lambda *arguments: copies.append(1) or commit_copy(*arguments)
+    put(client, "d/f", b"1")
+    put(client, "e/g", b"22")
+    for name, target in {"sibling": "f", "absolute": ROOT / "acme/e/g", "broken": "missing"}.items():
+        (ROOT / "acme/d" / name).symlink_to(target)
+    expected = {"d/f": b"1", "d/sibling": b"1", "d/absolute": b"22"}
+    snapshot(client)
+    assert stored(client) == expected and not copies
+    (ROOT / "acme/d/directory").symlink_to("../e")
+    snapshot(client)
+    assert stored(client) == expected and copies
+
+
+def edit_keeping_size_and_time(file: Path, data: bytes) -> None:
+    before = file.stat()
+    assert before.st_size == len(data)
+    file.write_bytes(data)
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def a_change_that_keeps_size_and_time_is_committed():
+    client, account = local_client(), ROOT / "acme"
+    for path in ("d/f", "d/sub/f", "other/f", "target"):
+        put(client, path, b"0" if path != "other/f" else b"x")
+        os.utime(account / path, (1e9, 1e9))
+    (account / "d/link").symlink_to("../target")
+    snapshot(client)
+
+    def check(path: str, data: bytes, **options):
+        snapshot(client, **options)
+        assert stored(client, options.get("branch", "main"))[path] == data, (path, data)
+
+    edit_keeping_size_and_time(account / "d/f", b"1")
+    check("d/f", b"1")
+    edit_keeping_size_and_time(account / "target", b"2")
+    check("d/link", b"2", paths=["d"])
+    # The rename of a directory keeps even the ctime of its files.
+    (account / "d/sub").rename(account / "old")
+    (account / "other").rename(account / "d/sub")
+    check("d/sub/f", b"x")
+
+    # Neither a commit of other paths nor one to another branch may hide the change.
+    edit_keeping_size_and_time(account / "d/f", b"3")
+    snapshot(client, paths=["old"])
+    check("d/f", b"3")
+    edit_keeping_size_and_time(account / "d/f", b"4")
+    check("d/f", b"4", branch="side/one")
+    check("d/f", b"4")
+
+    # Upstream's module has indexed a time that we have never seen.
+    os.utime(account / "d/f", (2e8, 2e8))
+    upstreams_client().call("git_commit", **AUTHOR, message="m")
+    edit_keeping_size_and_time(account / "d/f", b"5")
+    check("d/f", b"5")
+    for number, record in enumerate((None, b"{trunc")):
+        edit_keeping_size_and_time(account / "d/f", b"%d" % number)
+        file = REPOSITORY / "index/.ragfs-stamps"
+        file.write_bytes(record) if record else file.unlink()
+        check("d/f", b"%d" % number)
+
+
+def an_encrypted_file_without_bytes_is_stored_as_empty():
+    client = local_client(encryption={"root_key": bytes(range(32)), "provider_type": 1})
+    snapshot(client, {"d/f": b"classified"})
+    os.truncate(ROOT / "acme/d/f", 0)
+    assert failure(client.read, path="/local/acme/d/f", ctx={**ACME, "bypass_cache": "true"})
+    snapshot(client)
+    assert stored(client) == {"d/f": b""}
+
+
+def an_existing_repository_is_closed_to_other_users():
+    client = local_client()
+    put(client, "d/f")
+    upstreams_client().call("git_commit", **AUTHOR, message="m")
+    REPOSITORY.chmod(0o755)
+    snapshot(client)
+    assert REPOSITORY.stat().st_mode & 0o777 == 0o700
+
+
+def an_unknown_format_is_not_repaired():
+    client = local_client()
+    first, second = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
+    head, ref = REPOSITORY / "objects" / second[:2] / second[2:], REPOSITORY / "refs/heads/main"
+
+    def files() -> dict:
+        return {file: file.read_bytes() for file in [*REPOSITORY.glob("objects/*/*"), ref]}
+
+    def check_untouched():
+        (REPOSITORY / "ragfs-synced").unlink()  # All objects are then checked.
+        (REPOSITORY / "ragfs-pending").write_text(json.dumps({"refs/heads/main": first}))
+        before = files()
+        with contextlib.suppress(Exception):  # Only a later lender could read it.
+            client.git_log(**MAIN)
+        assert files() == before and not (REPOSITORY / "ragfs-pending").exists()
+
+    original = head.read_bytes()
+    for later in (b"\x28\xb5\x2f\xfd" + original, b"\0\0\0\2" + original, zlib.compress(b"v2 commit")):
+        head.write_bytes(later)
+        check_untouched()
+    head.write_bytes(original)
+    ref.write_text("ab" * 32 + "\n")
+    check_untouched()
+    ref.write_text(second + "\n")
+    (REPOSITORY / "objects/v2").mkdir()
+    head.rename(REPOSITORY / "objects/v2" / second)
+    check_untouched()
+
+
+def a_restore_asks_the_lender_for_an_object_of_an_unknown_format():
+    _snapshot_repository.LocalRepository.read_object = lambda *_: None
+    check_round_trip(local_client(), b"through git_show")
+
+
+def a_restore_writes_no_damaged_object():
+    client = local_client()
+    first = snapshot(client, {"d/f": b"1", "d/g": b"sound"})
+    snapshot(client, {"d/f": b"22", "d/g": b"22"})
+    (REPOSITORY / "objects" / blob_id(b"1")[:2] / blob_id(b"1")[2:]).write_bytes(zlib.compress(b"blob 1\0X"))
+    report = vars(failure(client.git_restore, **AUTHOR, source_commit=first))
+    assert [path for path, _ in report["failed_writes"]] == ["d/f"] and report["written_paths"] == ["d/g"], report
+    assert (read(client, "d/f"), read(client, "d/g")) == (b"22", b"sound")
+
+
+def a_restore_goes_on_after_an_error_that_follows_the_move_of_its_branch():
+    def fail(_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    client = local_client()
+    first, _ = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
+    _snapshot_repository.LocalRepository._finish = fail
+    assert client.git_restore(**AUTHOR, source_commit=first)["written_paths"] == ["d/f"] and read(client, "d/f") == b"1"
+
+
+def a_restore_keeps_its_emptied_project_dir():
+    client = local_client()
+    first = snapshot(client, {"other": b"1"})
+    snapshot(client, {"d/project/sub/f": b"1"})
+    result = client.git_restore(**AUTHOR, source_commit=first, project_dir="d/project", allow_missing_source=True)
+    assert result["deleted_paths"] == ["d/project/sub/f"] and os.listdir(ROOT / "acme/d/project") == []
+
+
+def a_restore_needs_space_only_for_its_files():
+    client, files = local_client(), {f"d/{number}": os.urandom(200_000) for number in range(60)}
+    first = snapshot(client, files)
+    client.rm("/local/acme/d", True)
+    snapshot(client)
+    (WORK / "filler").write_bytes(bytes(shutil.disk_usage(WORK).free - 16_000_000))
+    assert client.git_restore(**AUTHOR, source_commit=first)["written"] == len(files)
+    assert all((ROOT / "acme" / path).read_bytes() == data for path, data in files.items())
+
+
+def a_thread_restores_after_the_main_thread_has_returned():
+    client, files = local_client(), {f"d/{number}": b"old" for number in range(9)}
+    first = snapshot(client, files)
+    snapshot(client, dict.fromkeys(files, b"newer"))
+
+    def restore():
+        threading.main_thread().join()
+        client.git_restore(**AUTHOR, source_commit=first)
+
+    threading.Thread(target=restore).start()
+
+
+def a_request_without_an_answer_stops_no_other_thread(s3: dict):
+    """The test's proxy creates the file `held` when it holds a request, and answers when `served` exists."""
+    client = open_client({"backend": "s3", "s3": s3}, str(ROOT))
+    (WORK / "started").touch()
+    first = snapshot(client, {"d/f": b"1"})
+    (ROOT / "acme/d/loop").symlink_to(".")  # The next commit needs a copy.
+    snapshot(client, {"d/f": b"22"})
+    (WORK / "restoring").touch()
+    with ThreadPoolExecutor() as pool:
+        restore = pool.submit(client.git_restore, **AUTHOR, source_commit=first)
+        assert wait_until((WORK / "held").exists) and read(client, "d/f") == b"22" and not restore.done()
+        (WORK / "served").touch()
+    assert restore.result()["written_paths"] == ["d/f"] and read(client, "d/f") == b"1"
+
+
+def only_the_start_connects_to_the_database_of_the_history():
+    providers = []
+    construct = _lender.LenderClient.__init__
+
+    def without_server(self, config, *rest):
+        log = config["git"]["snapshot"]["log"]
+        providers.append(log["provider"])
+        log["provider"] = "none"
+        construct(self, config, *rest)
+
+    _lender.LenderClient.__init__ = without_server
+    client = open_client({**GIT, "snapshot": {"log": {"provider": "postgres"}}}, str(ROOT))
+    assert providers == ["postgres"] * 2
+    check_round_trip(client, b"read by the lender")
+    assert len(providers) == 2
+    (ROOT / "acme/d/loop").symlink_to(".")
+    check_round_trip(client, b"copied")
+    assert set(providers[2:]) == {"none"}
 
 
 def mounts_that_the_lender_cannot_read():
@@ -182,10 +392,17 @@ def has_history(messages: list):
 
 def a_commit_replaces_a_truncated_object():
     client = local_client()
-    for data in (b"in the first commit", b"in a later one"):
+    damages = {
+        b"in the first commit": lambda stored: stored[:-5],
+        b"empty": lambda stored: b"",
+        b"one byte": lambda stored: stored[:1],
+        b"only zeros": lambda stored: bytes(len(stored)),
+        os.urandom(9000): lambda stored: stored[:4096].ljust(len(stored), b"\0"),
+    }
+    for data, damage in damages.items():
         file = REPOSITORY / "objects" / blob_id(data)[:2] / blob_id(data)[2:]
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(zlib.compress(b"blob %d\0%b" % (len(data), data))[:-5])
+        file.write_bytes(damage(zlib.compress(b"blob %d\0%b" % (len(data), data))))
         snapshot(client, {"d/f": data})
         assert stored(client) == {"d/f": data}
 
@@ -289,21 +506,32 @@ def an_interrupted_restore_tries_every_file():
     assert read(client, "d/b") == b"1"
 
 
-def a_killed_restore_leaves_no_plaintext():
-    client = local_client(encryption={"root_key": bytes(range(32)), "provider_type": 1})
-    first = snapshot(client, {"d/f": b"classified"})
-    assert stored(client) == {"d/f": b"classified"}
-    snapshot(client, {"d/f": b"later"})
+def a_killed_restore_can_be_finished():
+    client = local_client()
+    first, _ = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
     if (child := os.fork()) == 0:
         _snapshot_restore.Restore._write = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
         client.git_restore(**AUTHOR, source_commit=first)
     assert os.waitpid(child, 0)[1] == signal.SIGKILL
-    (staged,) = REPOSITORY.glob("ragfs-staging-*/acme/d/f")
-    assert b"classified" not in staged.read_bytes()
     # These are the steps of the manual for an incomplete restore.
     snapshot(client)
     client.git_restore(**AUTHOR, source_commit=first)
-    assert read(client, "d/f") == b"classified" and not list(REPOSITORY.glob("ragfs-staging-*"))
+    assert read(client, "d/f") == b"1"
+
+
+def a_killed_commit_leaves_no_plaintext():
+    client = local_client(encryption={"root_key": bytes(range(32)), "provider_type": 1})
+    put(client, "d/f", b"classified")
+    (ROOT / "acme/d/loop").symlink_to(".")  # The commit needs a copy.
+    if (child := os.fork()) == 0:
+        each = _snapshot_copy.AccountFiles.each
+        _snapshot_copy.AccountFiles.each = lambda *arguments: each(*arguments) or os.kill(os.getpid(), signal.SIGKILL)
+        snapshot(client)
+    assert os.waitpid(child, 0)[1] == signal.SIGKILL
+    assert list(REPOSITORY.glob("ragfs-staging-*/copy/acme/d/f"))
+    assert not any(b"classified" in file.read_bytes() for file in REPOSITORY.rglob("*") if file.is_file())
+    snapshot(client)
+    assert stored(client) == {"d/f": b"classified"} and not list(REPOSITORY.glob("ragfs-staging-*"))
 
 
 def a_child_of_fork_takes_snapshots():

@@ -1,0 +1,142 @@
+#include "python/snapshot_scan.h"
+
+#include <fcntl.h>
+
+#include <utility>
+
+#include "openviking/client/path_resolver.h"
+#include "ragfs/backends/local/dir_reader.h"
+#include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/temp_files.h"
+#include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/base/features.h"
+#include "ragfs/base/hash.h"
+#include "ragfs/clock.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/utf8.h"
+
+namespace ragfs::python {
+namespace {
+
+// The lender leaves these names out of every snapshot. They include our present temporary files.
+bool is_skipped_by_lender(std::string_view name) { return name.starts_with(kDirectoryLock) || is_lock_file_name(name); }
+
+bool is_own_name(std::string_view name) {
+  if (TempNames::is_temp(name)) return !is_skipped_by_lender(name);
+  if constexpr (feature::kS3.built) return s3::is_own_object(name);
+  return false;
+}
+
+// Whether the lender can use `text`, a name or a path, as it is. It trims white space from the end of a path.
+bool is_passable(std::string_view text) {
+  const std::string_view trimmed = openviking::trim_path(text);
+  return is_valid_utf8(text) && !trimmed.empty() && text.ends_with(trimmed) && !is_own_file(text);
+}
+
+// Each method that returns a bool returns false if the lender must not read the directory.
+class AccountScan {
+ public:
+  AccountScan(LocalPaths paths, const std::string& account) : paths_(std::move(paths)), root_("/" + account + "/") {}
+
+  // Adds a path that the caller has named. Unlike an entry of a directory, it may be a symlink to a directory.
+  bool add_named(const std::string& path) {
+    return (path.empty() || is_passable(path)) && add_followed(path, /*may_be_directory=*/true);
+  }
+
+  bool add_directories() {
+    while (!directories_.empty()) {
+      const std::string directory = std::move(directories_.back());
+      directories_.pop_back();
+      if (!add_entries(directory)) return false;
+    }
+    return true;
+  }
+
+  // The attributes of a network volume can be outdated, so its stamps are made to differ in every scan.
+  std::vector<ScannedFile> take_files() {
+    const auto salt = static_cast<uint64_t>(paths_.root().is_local() ? 0 : Clock::system().wall_ns());
+    for (ScannedFile& file : files_) file.stamp ^= salt;
+    return std::move(files_);
+  }
+
+ private:
+  bool add_followed(const std::string& path, bool may_be_directory) {
+    const Result<Path> in_mount = Path::parse(root_ + path);
+    if (!in_mount) return false;
+    TrackedCall call{.ctx = context_};
+    const Result<struct stat> status = paths_.stat_path(call, *in_mount);
+    if (!status) return status.error().code == ErrorCode::not_found;
+    if (call.flags.aliased) {
+      const Result<Path> target = paths_.real_path(context_, *in_mount);
+      if (!target || is_reserved_path(*target)) return false;
+    }
+    return (may_be_directory || !S_ISDIR(status->st_mode)) && add(path, *status);
+  }
+
+  bool add_entries(const std::string& directory) {
+    const Result<Path> in_mount = Path::parse(root_ + directory);
+    if (!in_mount) return false;
+    TrackedCall call{.ctx = context_};
+    const Result<OpenedPath> opened = paths_.open(call, *in_mount, O_RDONLY | O_DIRECTORY);
+    if (!opened) return opened.error().code == ErrorCode::not_found;
+    const std::string prefix = directory.empty() ? "" : directory + "/";
+    DirReader reader(paths_.files(), opened->fd.get());
+    while (const char* name = reader.next()) {
+      if (!is_skipped_by_lender(name) && !add_entry(opened->fd.get(), name, prefix + name)) return false;
+    }
+    return reader.error() == 0;
+  }
+
+  bool add_entry(int dir_fd, const char* name, std::string path) {
+    if (!is_passable(name)) return false;
+    struct stat status = {};
+    const int result = paths_.files().fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW);
+    if (result < 0) return result == -ENOENT;
+    return S_ISLNK(status.st_mode) ? add_followed(path, /*may_be_directory=*/false) : add(std::move(path), status);
+  }
+
+  bool add(std::string path, const struct stat& status) {
+    if (S_ISDIR(status.st_mode)) {
+      directories_.push_back(std::move(path));
+      return true;
+    }
+    files_.push_back({.path = std::move(path),
+                      .stamp = hash64(version_of(status)),
+                      .mtime_ns = to_ns(status.st_mtim),
+                      .ctime_ns = to_ns(status.st_ctim)});
+    return S_ISREG(status.st_mode);
+  }
+
+  const Context context_{};
+  const LocalPaths paths_;
+  const std::string root_;
+  std::vector<std::string> directories_;  // whose entries are still to be added
+  std::vector<ScannedFile> files_;
+};
+
+}  // namespace
+
+bool is_own_file(std::string_view path) {
+  for (size_t slash = path.find('/'); slash != std::string_view::npos; slash = path.find('/')) {
+    if (is_own_name(path.substr(0, slash))) return true;
+    path.remove_prefix(slash + 1);
+  }
+  return is_own_name(path);
+}
+
+std::optional<std::vector<ScannedFile>> scan_for_lender(const std::string& local_dir, const std::string& account,
+                                                        const std::vector<std::string>& paths) {
+  // A relative path may name another directory by now, because the working directory can change after the mount.
+  if (!local_dir.starts_with('/')) return std::nullopt;
+  Result<LocalPaths> opened = LocalPaths::open(PosixFiles::system(), local_dir, Path());
+  if (!opened) return std::nullopt;
+  AccountScan scan(*std::move(opened), account);
+  for (const std::string& path : paths) {
+    if (!scan.add_named(path) || !scan.add_directories()) return std::nullopt;
+  }
+  return scan.take_files();
+}
+
+}  // namespace ragfs::python
