@@ -737,6 +737,16 @@ def durability(result: dict) -> list[str]:
     ]
 
 
+def snapshots(result: dict) -> list[str]:
+    return [
+        "A commit follows the change of one file, and a restore writes all files. Only our module syncs them.",
+        table(
+            ["tree and cost", "ours", "upstream", "ours / upstream"],
+            ([f"`{name}`", row["ours"], row["upstream"], row["ratio"]] for name, row in result["rows"].items()),
+        ),
+    ]
+
+
 def volumes(result: dict) -> list[str]:
     return [
         "NFS and SMB run in a User-mode Linux guest, where system calls are slow. Only our module syncs its writes.",
