@@ -35,7 +35,7 @@ def measure(trees: list[str]) -> dict[str, dict[str, float]]:
     modules, rows = (OURS, upstream.directory()), {}
     with running_minio() as store:
         requests = (git_costs.restore_requests(module, store, str(at), 100) for at, module in enumerate(modules))
-        rows["s3.restore_requests"] = row_of(*requests)
+        rows["s3.restore_requests"] = row_of(*map(len, requests))
     for tree in trees:
         progress(tree)
         ours, theirs = (git_costs.on_a_disk(module, *TREES[tree]) for module in modules)

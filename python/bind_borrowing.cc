@@ -96,6 +96,8 @@ py::list automatic_locks(const BoundClient& self, const std::string& name, const
     add(text_at(1), false);
   } else if (name == "copy_within_mount") {
     add(text_at(1), false);
+  } else if (name == "_write_files") {
+    for (const std::string& path : texts_of(arguments[0], "paths")) add(path, false);
   } else if (name == "write_context") {
     const std::string directory = std::string(openviking::trim_path(text_at(0))) + "/";
     if (!arguments[1].is_none()) add(directory + text_at(4), false);

@@ -2,6 +2,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
+#include <deque>
 #include <filesystem>
 #include <memory>
 #include <optional>
@@ -18,6 +19,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/with_parents.h"
 #include "ragfs/mirror/privacy.h"
 #include "ragfs/runtime/setup/factories.h"
 
@@ -171,6 +173,38 @@ py::object scan_directory(const std::string& local_dir, const std::string& accou
   return py::make_tuple(stamps, times, latest_ns);
 }
 
+// Like ClientWriter::write() for each file, but as one mutation, whose files share their checks and syncs.
+// Returns whether each file was written. Errors: those of an invalid path and of the locks, before any write.
+ClientResult<std::vector<bool>> write_batch(openviking::Client& client, const Context& context,
+                                            const std::vector<std::string>& paths,
+                                            const std::deque<WriteData>& contents) {
+  MountTable& table = client.instance().table();
+  const openviking::PathResolver resolver(table);
+  std::deque<openviking::ResolvedPath> locations;  // a deque, because the elements must not move
+  std::vector<openviking::ClientLocks::Target> targets;
+  std::vector<WriteItem> items;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    openviking::ResolvedPath& location = locations.emplace_back();
+    RAGFS_RETURN_IF_ERROR(resolver.resolve(paths[i], openviking::ClientOp::write, location));
+    targets.push_back({.location = &location, .tree = false});
+    items.emplace_back(location.path, contents.at(i).view());
+  }
+  RAGFS_ASSIGN_OR_RETURN(auto guard, client.locks().hold(context, targets));
+  std::vector<bool> written;
+  for (const Result<WriteResult>& result : write_many_with_parents(table, guard.bound(context), items)) {
+    written.push_back(result.has_value());
+  }
+  return openviking::finish_mutation<std::vector<bool>>(guard, std::move(written));
+}
+
+std::vector<bool> write_files(BoundClient& self, const std::vector<std::string>& paths, const py::list& contents,
+                              py::handle ctx) {
+  const Context context = context_of(ctx);
+  std::deque<WriteData> buffers;
+  for (const py::handle content : contents) buffers.emplace_back(content);
+  return value_or_throw(without_gil([&] { return write_batch(*self.client, context, paths, buffers); }));
+}
+
 void acquire_writer_locks(BoundClient& self, const std::string& path) {
   const Result<void> may_write = without_gil([&]() -> Result<void> {
     RAGFS_ASSIGN_OR_RETURN(const Path root, Path::parse(path));
@@ -204,6 +238,7 @@ void bind_snapshots(py::module_& module, ClientClass& type) {
   module.def("is_own_file", is_own_file, arg("path"));
   module.def("scan_directory", scan_directory, arg("local_dir"), arg("account"), arg("paths"));
   module.def("commit_error", commit_error, arg("text"), arg("is_absent"));
+  type.def("_write_files", write_files, arg("paths"), arg("contents"), arg("ctx"));
   type.def("_acquire_writer_locks", acquire_writer_locks, arg("path"));
 }
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from . import _extension
 from ._lender import LenderClient
-from ._snapshot_files import IGNORE_FILE, AccountFiles, is_absence, passable
+from ._snapshot_files import IGNORE_FILE, AccountFiles, passable, unless_absent
 from ._snapshot_settings import endpoint_variable
 
 _CLOCK_SKEW_S = 0.5  # how far the clock of an object store may be behind ours
@@ -77,26 +77,15 @@ def prepare_bucket(lender: LenderClient, files: AccountFiles, paths: list[str]) 
 
 
 def _has_same_keys(lender: LenderClient, files: AccountFiles, paths: list[str], ours: set[str]) -> bool:
-    theirs: set[str] = set()
-    for path in paths:
-        if path in ours:
-            continue
-        try:
-            entries = lender.call("tree_directory", files.absolute(path), True, ctx=files.ctx)
-        except Exception as error:
-            if not is_absence(error):
-                return False
-        else:
-            theirs |= {entry["path"][len(files.root) + 1 :] for entry in entries if not entry["info"]["isDir"]}
+    def lent(name: str, path: str, *args: Any) -> Any:
+        return unless_absent(lender.call, name, files.absolute(path), *args, ctx=files.ctx)
 
-    def agree(path: str) -> bool:
-        """A file may have been created or removed between the two listings."""
-        try:
-            found = bool(lender.call("stat", files.absolute(path), ctx=files.ctx))
-        except Exception:
-            found = False
-        return found == (files.stat(path) is not None)
-
-    if any(_extension.native().is_own_file(path) or path != passable(path) for path in ours | theirs):
-        return False
-    return all(agree(path) for path in ours ^ theirs)
+    try:
+        entries = [entry for path in set(paths) - ours for entry in lent("tree_directory", path, True) or ()]
+        theirs = {entry["path"][len(files.root) + 1 :] for entry in entries if not entry["info"]["isDir"]}
+        if any(_extension.native().is_own_file(path) or path != passable(path) for path in ours | theirs):
+            return False
+        # A file may have been created or removed between the two listings.
+        return all((lent("stat", path) is None) == (files.stat(path) is None) for path in ours ^ theirs)
+    except Exception:
+        return False  # The copy needs no listing by the lender, and reports the errors of our client.

@@ -29,8 +29,18 @@ def ancestors_of(paths: Iterable[str]) -> set[str]:
     return {str(parent) for path in paths for parent in PurePosixPath(path).parents} - {"."}
 
 
-def is_absence(error: BaseException) -> bool:
+def _is_absence(error: BaseException) -> bool:
     return _host.is_error(error, "AGFSNotFoundError") or _host.is_error(error, "AGFSNotADirectoryError")
+
+
+def unless_absent(call: Callable[..., _Result], *args: Any, **kwargs: Any) -> _Result | None:
+    """Returns None if the path of the call does not exist."""
+    try:
+        return call(*args, **kwargs)
+    except Exception as error:
+        if not _is_absence(error):
+            raise
+    return None
 
 
 def reading(step: Callable[[], _Result]) -> _Result:
@@ -38,7 +48,7 @@ def reading(step: Callable[[], _Result]) -> _Result:
     try:
         return step()
     except Exception as error:
-        failure: Exception = _extension.native().commit_error(str(error), is_absence(error))
+        failure: Exception = _extension.native().commit_error(str(error), _is_absence(error))
     # This is outside the handler, because OpenViking would also search the text of a chained exception.
     raise failure
 
@@ -55,26 +65,14 @@ class AccountFiles:
         return f"{self.root}/{path}/" if path != path.rstrip() else f"{self.root}/{path}".rstrip("/")
 
     def stat(self, path: str) -> Mapping[str, Any] | None:
-        """Follows links. Returns None if the path does not exist."""
-        try:
-            return self.client.stat(self.absolute(path), ctx=self._read_ctx)
-        except Exception as error:
-            if is_absence(error):
-                return None
-            raise
+        return unless_absent(self.client.stat, self.absolute(path), self._read_ctx)
 
     def is_directory(self, path: str) -> bool:
         info = self.stat(path)
         return bool(info and info["isDir"])
 
     def read(self, path: str) -> bytes | None:
-        """Returns None if the file does not exist."""
-        try:
-            return self.client.read(self.absolute(path), ctx=self._read_ctx)
-        except Exception as error:
-            if is_absence(error):
-                return None
-            raise
+        return unless_absent(self.client.read, self.absolute(path), ctx=self._read_ctx)
 
     def listing(self, paths: Iterable[str]) -> dict[str, Mapping[str, Any]]:
         """Everything but directories at and below `paths`. Only the account's own directory, "", must exist."""

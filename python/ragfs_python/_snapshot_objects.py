@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Literal
 
+SHA1_DIGITS = 40
 _CHUNK_BYTES = 1 << 16
 _BLOCK_BYTES = 512  # the least that a disk writes or loses
 _TREE_ENTRY = re.compile(rb"(\d+) [^\0]*\0(.{20})", re.DOTALL)
@@ -49,11 +50,9 @@ def changed_objects(repository: Path, since_ns: int) -> Iterator[Path]:
         if shard.stat().st_ctime_ns < since_ns:
             continue
         for file in shard.glob("?" * 38):
-            try:
+            with contextlib.suppress(FileNotFoundError):  # The lender's garbage collection may have removed it.
                 if file.stat().st_ctime_ns >= since_ns:
                     yield file
-            except FileNotFoundError:
-                continue  # The lender's garbage collection has removed it.
 
 
 def condition_of(file: Path) -> Literal["sound", "damaged", "unknown"]:

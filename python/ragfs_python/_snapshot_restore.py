@@ -15,13 +15,14 @@ from typing import Any
 
 from . import _extension, _host
 from ._lender import LenderClient
-from ._snapshot_files import AccountFiles, ancestors_of, is_absence
-from ._snapshot_objects import blob_id
+from ._snapshot_files import AccountFiles, ancestors_of, unless_absent
+from ._snapshot_objects import SHA1_DIGITS, blob_id
 from ._snapshot_repository import Repository
 
 _DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
 _PARTIAL = "GitRestoreWritebackPartialError"
 _STALL_S = 10
+_BATCH_FILES = 64
 
 
 def plan_restore(history: LenderClient, arguments: dict[str, Any]) -> dict[str, Any]:
@@ -77,7 +78,7 @@ class Restore:
         deletions = [*result["deleted_paths"], *(path for path, _ in result.pop("failed_deletes", ()))]
         is_own_file = _extension.native().is_own_file
         writes, deletions = (sorted(path for path in paths if not is_own_file(path)) for paths in (writes, deletions))
-        failed_writes = self._try_each(self._write, writes)
+        failed_writes = self._try_each(self._write, self._write_in_batches(writes))
         failed_deletes = self._try_each(self._delete, deletions)
         deleted = [path for path in deletions if path not in failed_deletes]
         self._remove_empty_ancestors(deleted)
@@ -108,9 +109,7 @@ class Restore:
             # The branch may have moved all the same, as when the response of an object store is lost.
             if (result := plan_restore(self._history, self._arguments))["has_changes"]:
                 raise
-            _host.log.warning(
-                "snapshots: continuing a restore, whose branch has moved despite an error: %s", str(error)
-            )
+            _host.log.warning("snapshots: the branch of a restore has moved despite an error: %s", str(error))
         return {
             "new_commit_oid": result["head"],
             "source_commit": self._plan["source"],
@@ -125,9 +124,22 @@ class Restore:
             return found[1]
         # This lookup takes several requests and refuses some names. But it knows every format, or says what is wrong.
         shown = self._history.call("git_show", account=self._files.account, target_ref=self._plan["source"], path=path)
-        if len(shown["oid"]) == len(blob_id(b"")) and blob_id(shown["bytes"]) != shown["oid"]:
+        if len(shown["oid"]) == SHA1_DIGITS and blob_id(shown["bytes"]) != shown["oid"]:
             raise RuntimeError(f"the object {shown['oid']} of the snapshot is damaged")
         return bytes(shown["bytes"])
+
+    def _write_in_batches(self, paths: list[str]) -> list[str]:
+        """Saves requests and syncs. After a failure, returns the remaining paths, which each need their own error."""
+        files, contents = self._files, dict[str, bytes | memoryview]()
+        for start in range(0, len(paths), _BATCH_FILES):
+            left = paths[start : start + _BATCH_FILES]
+            with contextlib.suppress(Exception):
+                files.each(lambda path: contents.update({path: self._content(path)}), left)
+                written = files.client._write_files([*map(files.absolute, left)], [*map(contents.pop, left)], files.ctx)
+                left = [path for path, is_written in zip(left, written, strict=True) if not is_written]
+            if left:
+                return left + paths[start + _BATCH_FILES :]
+        return []
 
     def _write(self, path: str) -> None:
         files, data = self._files, self._content(path)
@@ -136,11 +148,7 @@ class Restore:
         files.client.write(files.absolute(path), data, _DEFAULT_MAX_RETRIES, files.ctx)
 
     def _delete(self, path: str) -> None:
-        try:
-            self._files.client.rm(self._files.absolute(path), False, self._files.ctx)
-        except Exception as error:
-            if not is_absence(error):
-                raise
+        unless_absent(self._files.client.rm, self._files.absolute(path), False, self._files.ctx)
 
     def _remove_empty_ancestors(self, deleted: list[str]) -> None:
         def remove(path: str) -> None:

@@ -3,17 +3,19 @@
 The calls are those of OpenViking, with default settings. `module` is the directory of a ragfs_python.
 """
 
+import contextlib
 import os
 import re
 import shutil
 import statistics
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from harness.module_process import ModuleProcess
-from harness.s3_proxy import S3Proxy
+from harness.s3_proxy import Recorded, S3Proxy
 from harness.s3_servers import KEY, SECRET
 
 ACME = {"account_id": "acme"}
@@ -31,11 +33,17 @@ def _commit(client: Any) -> Any:
     return client.git_commit(**REQUEST, message="m")
 
 
-def _restore(client: Any, commit: str) -> Any:
+@contextlib.contextmanager
+def _account_lock(client: Any) -> Iterator[dict[str, str]]:
+    """Yields the context of calls under the lock of the whole account."""
     lease = client.pathlock_acquire_tree(ACME, "/local/acme")
-    result = client.git_restore(**REQUEST, source_commit=commit, ctx={**ACME, "lease_ref": lease["lease_ref"]})
+    yield {**ACME, "lease_ref": lease["lease_ref"]}
     client.pathlock_release(ACME, lease)
-    return result
+
+
+def _restore(client: Any, commit: str) -> Any:
+    with _account_lock(client) as ctx:
+        return client.git_restore(**REQUEST, source_commit=commit, ctx=ctx)
 
 
 def _measured(client: Any, call: Any, *arguments: str) -> dict[str, Any]:
@@ -99,12 +107,15 @@ def _load_lender(client: Any) -> None:
 
 
 def _write_and_commit(client: Any, files: int, data: bytes) -> Any:
-    for number in range(files):
-        client.write(f"/local/{_name(number)}", data + b"%d" % number, ctx=ACME)
+    with _account_lock(client) as ctx:
+        for number in range(files):
+            if number % FILES_PER_DIRECTORY == 0:
+                client.ensure_parent_dirs(f"/local/{_name(number)}", ctx=ctx)
+            client.write(f"/local/{_name(number)}", data + b"%d" % number, ctx=ctx)
     return _commit(client)["commit_oid"]
 
 
-def restore_requests(module: Path, store: str, prefix: str, files: int) -> int:
+def restore_requests(module: Path, store: str, prefix: str, files: int) -> list[Recorded]:
     """The S3 requests that restore changed files. The files and the repository are below `prefix` in the store."""
 
     def close_connection(request: Any, forward: Any) -> Any:
@@ -122,4 +133,4 @@ def restore_requests(module: Path, store: str, prefix: str, files: int) -> int:
             proxy.requests.clear()
             assert process(_restore, first)["written"] == files
             # The polls of the epoch record depend on the time, and not on the restore.
-            return sum(not request.path.endswith(".ragfs-s3-epoch") for request in proxy.requests)
+            return [request for request in proxy.requests if not request.path.endswith(".ragfs-s3-epoch")]

@@ -43,6 +43,7 @@ ON_A_DISK = [
     "a_commit_waits_for_the_lock_of_the_repository",
     "a_restore_reaches_the_cache_and_the_backup",
     "a_restore_exchanges_files_and_directories",
+    "a_restore_of_many_files_reports_only_the_one_that_fails",
     "a_restore_keeps_its_emptied_project_dir",
     "a_restore_asks_the_lender_for_an_object_of_an_unknown_format",
     "a_restore_writes_no_damaged_object",
@@ -100,6 +101,10 @@ def test_a_request_without_an_answer_stops_no_other_thread(minio, tmp_path):
 def test_a_restore_runs_no_write_hook(tmp_path, monkeypatch):
     monkeypatch.setenv("RAGFS_TEST_BORROW", "hooks")
     scenario("a_restore_runs_no_write_hook", tmp_path)
+
+
+def test_a_restore_takes_borrowed_locks(tmp_path):
+    scenario("a_restore_takes_borrowed_locks", tmp_path, RAGFS_TEST_BORROW="locks")
 
 
 def test_keys_that_only_ragfs_knows(tmp_path):

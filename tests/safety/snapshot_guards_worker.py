@@ -274,11 +274,45 @@ def a_restore_goes_on_after_an_error_that_follows_the_move_of_its_branch():
     assert client.git_restore(**AUTHOR, source_commit=first)["written_paths"] == ["d/f"] and read(client, "d/f") == b"1"
 
 
+def a_restore_of_many_files_reports_only_the_one_that_fails():
+    client, files = local_client(), {f"d/{number // 50}/{number:03}": b"%d" % number for number in range(140)}
+    for path, data in files.items():
+        (ROOT / "acme" / path).parent.mkdir(parents=True, exist_ok=True)
+        (ROOT / "acme" / path).write_bytes(data)
+    first = snapshot(client)
+    client.rm("/local/acme/d", True)
+    snapshot(client)
+    put(client, "d/1/070/obstacle")
+    lease = client.pathlock_acquire_tree(ACME, "/local/acme")
+    ctx = {**ACME, "lease_ref": lease["lease_ref"]}
+    report = vars(failure(client.git_restore, **AUTHOR, source_commit=first, ctx=ctx))
+    del files["d/1/070"]
+    assert [path for path, _ in report["failed_writes"]] == ["d/1/070"] and report["written_paths"] == [*files]
+    assert all(read(client, path) == data for path, data in files.items())
+
+
+def a_restore_takes_borrowed_locks():
+    client, batches = local_client(), []
+    first, _ = (snapshot(client, {"d/f": data, "d/g": data}) for data in (b"1", b"22"))
+    lender = client._routes.locks.client
+    call = lender.call
+
+    def record(name, *arguments, **keywords):
+        if name == "pathlock_acquire_batch":
+            batches.append([request["path"] for request in arguments[1]])
+        return call(name, *arguments, **keywords)
+
+    lender.call = record
+    client.git_restore(**AUTHOR, source_commit=first)
+    assert read(client, "d/f") == b"1" and batches == [["/local/acme/d/f", "/local/acme/d/g"]], batches
+
+
 def a_restore_keeps_its_emptied_project_dir():
     client = local_client()
-    first = snapshot(client, {"other": b"1"})
+    first = snapshot(client, {"d/project/unchanged": b"1"})
     snapshot(client, {"d/project/sub/f": b"1"})
-    result = client.git_restore(**AUTHOR, source_commit=first, project_dir="d/project", allow_missing_source=True)
+    client.rm("/local/acme/d/project/unchanged")
+    result = client.git_restore(**AUTHOR, source_commit=first, project_dir="d/project")
     assert result["deleted_paths"] == ["d/project/sub/f"] and os.listdir(ROOT / "acme/d/project") == []
 
 
@@ -482,7 +516,7 @@ def an_interrupted_restore_tries_every_file():
     snapshot(client, {"d/a": b"22", "d/b": b"22"})
     client.rm("/local/acme/d/a")
     put(client, "d/a/obstacle")
-    write, wait = _snapshot_restore.Restore._write, _snapshot_restore.wait
+    content, wait = _snapshot_restore.Restore._content, _snapshot_restore.wait
     interrupted, waits = threading.Event(), []
 
     def interrupt(*_):
@@ -490,13 +524,13 @@ def an_interrupted_restore_tries_every_file():
             interrupted.set()
             raise KeyboardInterrupt
 
-    def write_after_ctrl_c(*arguments):
+    def read_after_ctrl_c(*arguments):
         wait_until(lambda: waits)  # On a busy machine, the main thread may still be starting the restore's thread.
         wait_until(lambda: signal.pthread_kill(threading.main_thread().ident, signal.SIGINT) or interrupted.is_set())
-        write(*arguments)
+        return content(*arguments)
 
     signal.signal(signal.SIGINT, interrupt)
-    _snapshot_restore.Restore._write = write_after_ctrl_c
+    _snapshot_restore.Restore._content = read_after_ctrl_c
     _snapshot_restore.wait = lambda futures: waits.append(futures) or wait(futures)
     try:
         report = client.git_restore(**AUTHOR, source_commit=first)
@@ -510,7 +544,7 @@ def a_killed_restore_can_be_finished():
     client = local_client()
     first, _ = (snapshot(client, {"d/f": data}) for data in (b"1", b"22"))
     if (child := os.fork()) == 0:
-        _snapshot_restore.Restore._write = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
+        _snapshot_restore.Restore._content = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
         client.git_restore(**AUTHOR, source_commit=first)
     assert os.waitpid(child, 0)[1] == signal.SIGKILL
     # These are the steps of the manual for an incomplete restore.
