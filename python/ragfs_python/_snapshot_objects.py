@@ -46,10 +46,10 @@ def _inflate(stream: BinaryIO) -> bytearray | None:
 
 def changed_objects(repository: Path, since_ns: int) -> Iterator[Path]:
     """The files of the objects that were stored at or after that time."""
-    for shard in repository.glob("objects/??"):
-        if shard.stat().st_ctime_ns < since_ns:
+    for shard in list(os.scandir(repository / "objects")) if (repository / "objects").exists() else ():
+        if len(shard.name) != 2 or shard.stat().st_ctime_ns < since_ns:
             continue
-        for file in shard.glob("?" * 38):
+        for file in Path(shard).glob("?" * 38):
             with contextlib.suppress(FileNotFoundError):  # The lender's garbage collection may have removed it.
                 if file.stat().st_ctime_ns >= since_ns:
                     yield file

@@ -32,7 +32,7 @@ _SSE_VARIABLES = ("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "RAGFS_S3_SSE_KMS_KEY_ID")
 # The packs are removed last, so that these commands can be repeated. The lender must be able to write the objects,
 # because it renews their times.
 _UNPACK = (
-    "export GIT_DIR=. && mkdir -p unpacked objects/pack && "
+    "export GIT_DIR=. GIT_INDEX_FILE=none && mkdir -p unpacked objects/pack && "
     "git for-each-ref --format='%(refname) %(objectname)' > refs.txt && "
     'while read -r ref oid; do mkdir -p "${ref%/*}" && echo $oid > "$ref" || exit; done < refs.txt && '
     "for pack in $(find objects/pack -name '*.pack'); do "
@@ -194,7 +194,7 @@ class LocalRepository:
             return
         directory = self._directory()
         # On a network volume, syncfs() may not reach the server.
-        for name in () if directory.is_local() else (*self._new_objects(), *self._ref_names()):
+        for name in () if directory.is_local() else [*map(str, self._new_objects()), *self._ref_names()]:
             directory.sync(os.fsencode(name))
         directory.sync_file_system()
 

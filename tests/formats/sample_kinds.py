@@ -267,7 +267,8 @@ class PackedSnapshots(Snapshots):
         super().write(site)
         repository = site.folder / "snapshots/acme"
         (repository / "HEAD").write_text("ref: refs/heads/main\n")
-        run(["git", f"--git-dir={repository}", "gc", "--quiet"])
+        # Git would take OpenViking's directory `index` for its own file of that name.
+        run(["git", f"--git-dir={repository}", "gc", "--quiet"], env={"GIT_INDEX_FILE": f"{repository}/none"})
 
     def check(self, site: Site) -> None:
         calls = {"log": {"branch": "main"}, "commit": {**self.author, "message": "would start a new history"}}
