@@ -72,6 +72,10 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   openviking::Options options =
       value_or_throw_verbatim(openviking::parse_options(path, sections, git_section, borrows_locks));
   default_to_own_interpreter(options.config.cache);
+  if (!options.databases.empty()) {
+    const py::object executable = import_module("sys").attr("executable");
+    options.python = optional_text(executable, "sys.executable").value_or("");
+  }
   if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }

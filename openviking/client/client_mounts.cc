@@ -19,7 +19,9 @@
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/backend_file_system.h"
+#include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/caching/reopening_file_system.h"
+#include "ragfs/runtime/databases/database_watcher.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/sole_writer_lock.h"
@@ -201,6 +203,10 @@ ClientResult<ClientMounts::LogLines> ClientMounts::attach(OpenedMount& mount) {
   if (attached) attached = instance_.publish(mount);
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config.type, failed_call));
   changed_();
+  for (const std::shared_ptr<Mirror>& mirror : instance_.mirrors()) {
+    if (mirror->options().mount != mount.path) continue;
+    watch_databases(*mirror, options_.databases, sql_runner_in_python(options_.python));
+  }
   if (mount.upgrade_period_end) {
     std::unique_ptr<PeriodicTask> task = complete_upgrade_period_later(mount);
     const ForkSafeLock lock(mutex_);

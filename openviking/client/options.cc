@@ -218,6 +218,7 @@ bool uses_workspace_lock(const JsonDocument& conf) {
 ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, Options& options) {
   RAGFS_ASSIGN_OR_RETURN(auto conf, load_ov_conf(path, sections));
   options.warnings = ov_conf_warnings(conf);
+  options.databases = ov_workspace(conf).databases;
   RAGFS_RETURN_IF_ERROR(replace_sections(sections, conf));
   const auto settings = translate_ov_conf(conf, OvScope::module);
   if (!settings) return upstream_error(settings.error(), conf);

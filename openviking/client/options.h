@@ -16,6 +16,7 @@
 
 #include "openviking/client/client_error.h"
 #include "ragfs/config.h"
+#include "ragfs/config/ov_workspace.h"
 #include "ragfs/encryption/key_ring.h"
 
 namespace ragfs::openviking {
@@ -50,6 +51,9 @@ struct Options {
   // The place of the snapshots, if they are in S3.
   std::string snapshot_bucket;
   std::string snapshot_prefix;
+  // The SQLite databases of ov.conf, which the backups of /local hold too, and the interpreter that reads them.
+  std::vector<OvDatabase> databases;
+  std::string python;
   std::vector<std::string> warnings;  // about options that have no effect
 
   bool has_redis() const { return runtime && runtime->provider == "redis"; }

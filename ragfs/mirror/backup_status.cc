@@ -13,10 +13,11 @@ std::string describe_hold(uint64_t held_files) {
 }
 
 std::vector<std::pair<std::string, double>> metrics_of(const BackupStatus& status) {
+  const bool is_failing = !status.error.empty() || status.held_files > 0 || !status.database_refusal.empty();
   return {{"ragfs_multiwrite_pending_events", static_cast<double>(status.pending)},
           {"ragfs_multiwrite_backend_lag_events", static_cast<double>(status.pending)},
           {"ragfs_multiwrite_lag_seconds", status.lag_seconds},
-          {"ragfs_multiwrite_failing", status.error.empty() && status.held_files == 0 ? 0.0 : 1.0},
+          {"ragfs_multiwrite_failing", is_failing ? 1.0 : 0.0},
           {"ragfs_multiwrite_held_files", static_cast<double>(status.held_files)},
           {"ragfs_multiwrite_errors_total", static_cast<double>(status.errors)},
           {"ragfs_multiwrite_copied_files_total", static_cast<double>(status.copied_files)},

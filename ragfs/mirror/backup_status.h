@@ -30,6 +30,8 @@ struct BackupStatus {
   std::string error = {};   // why changes are not being copied; empty once a retry has succeeded
   bool is_refused = false;  // true if the backup does not accept this primary; `error` then says why
   uint64_t held_files = 0;  // files that the primary has lost, and whose copies are kept until an operator decides
+  // Why one of OpenViking's databases may not replace its copy until an operator decides; empty if all of them may.
+  std::string database_refusal = {};
 };
 
 // Returns the name and value of each metric of a backup. The metrics have the labels `mount` and `backend`.

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ragfs/base/log_value.h"
+#include "ragfs/base/slack.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/privacy.h"
 #include "ragfs/mirror/reconciler.h"
@@ -31,6 +32,8 @@ constexpr int64_t kCommandStallMs = 60'000;
 // only for this many passes of the copying task. Then kFlushLimitMs applies. The command could otherwise wait forever,
 // because a file that another process keeps writing is queued again in every pass.
 constexpr uint64_t kMaxCommandRounds = 8;
+constexpr int64_t kDatabasePollMs = 1'000;
+constexpr int64_t kDatabaseFlushLimitMs = 10'000;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
 // Limits the passes of a repair, because each pass finds new differences if the primary keeps changing.
@@ -57,6 +60,7 @@ Mirror::Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backu
 
 // The tasks wake each other, so all of them must be stopped before any of them is destroyed.
 Mirror::~Mirror() {
+  database_task_.stop();
   comparer_.stop();
   auxiliary_.stop();
   copier_.stop();
@@ -77,6 +81,16 @@ void Mirror::start() {
     state_.comparing.oldest_ns = std::min(state_.comparing.oldest_ns, Clock::system().monotonic_ns());
   }
   if (const Result<void> woken = comparer_.wake(); !woken) (void)record_result(&State::comparing, woken, false);
+}
+
+void Mirror::start_database_passes(std::function<DatabasePass(const Context&)> pass) {
+  database_pass_ = std::move(pass);
+  {
+    const MutexLock lock(mutex_);
+    state_.has_databases = true;
+  }
+  const Result<void> woken = database_task_.wake_at(Deadline::in_ms(kDatabasePollMs));
+  if (!woken) (void)record_result(&State::databases, woken, false);
 }
 
 void Mirror::add_change(PathView path, Change change) {
@@ -104,22 +118,25 @@ BackupStatus Mirror::status() const {
   const BackupStore::Options& backup = backup_.options();
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
-  const int64_t oldest_ns = std::min({now_ns, state_.queued.oldest_ns(), state_.taken_by_auxiliary.oldest_ns(),
-                                      state_.copying.oldest_ns, state_.comparing.oldest_ns});
+  const int64_t oldest_ns =
+      std::min({now_ns, state_.queued.oldest_ns(), state_.taken_by_auxiliary.oldest_ns(), state_.copying.oldest_ns,
+                state_.comparing.oldest_ns, state_.databases.oldest_ns});
+  const std::string& file_error = state_.copying.error.empty() ? state_.comparing.error : state_.copying.error;
   return {.mount = backup.mount.text(),
           .name = backup.name,
           .type = backup.type,
           .detail = backup.detail,
-          .pending =
-              state_.queued.size() + state_.taken_by_auxiliary.size() + state_.copying.paths + state_.comparing.paths,
+          .pending = state_.queued.size() + state_.taken_by_auxiliary.size() + state_.copying.paths +
+                     state_.comparing.paths + state_.databases.paths,
           .lag_seconds = static_cast<double>(now_ns - oldest_ns) / 1e9,
           .compared_at_secs = state_.compared_at_secs,
           .copied_files = counters_.copied,
           .removed_files = counters_.removed,
           .errors = state_.errors,
-          .error = state_.copying.error.empty() ? state_.comparing.error : state_.copying.error,
-          .is_refused = state_.copying.is_refused || state_.comparing.is_refused,
-          .held_files = state_.held_files};
+          .error = file_error.empty() ? state_.databases.error : file_error,
+          .is_refused = state_.copying.is_refused || state_.comparing.is_refused || state_.databases.is_refused,
+          .held_files = state_.held_files,
+          .database_refusal = state_.database_refusal};
 }
 
 void Mirror::log(LogLevel level, std::string_view action, std::string_view message) const {
@@ -444,6 +461,34 @@ Deadline Mirror::compare_all(const Context& ctx) {
   return Deadline::earlier(Deadline::in_ns(retry.remaining_ns() * (1 + extra_pause_ms / kMaxRetryMs)), next);
 }
 
+Deadline Mirror::copy_databases() {
+  uint64_t flushes = 0;
+  {
+    const MutexLock lock(mutex_);
+    flushes = state_.requested_database_flushes;
+    state_.databases.is_running = true;
+    state_.databases.oldest_ns = std::min(state_.databases.oldest_ns, Clock::system().monotonic_ns());
+  }
+  const Context ctx{.cancellation = &database_task_.cancellation()};
+  const DatabasePass pass = database_pass_(ctx);
+  const Deadline retry =
+      ctx.should_stop() ? Deadline::never() : record_result(&State::databases, pass.result, /*is_down=*/!pass.result);
+  bool is_new_refusal = false;
+  {
+    const MutexLock lock(mutex_);
+    is_new_refusal = std::exchange(state_.database_refusal, pass.refusal) != pass.refusal && !pass.refusal.empty();
+  }
+  if (is_new_refusal) log(LogLevel::warn, "backup_held", pass.refusal);
+  const Deadline next = Deadline::in_ms(kDatabasePollMs);
+  const MutexLock lock(mutex_);
+  state_.databases.paths = pass.result ? 0 : 1;
+  if (pass.result) state_.databases.oldest_ns = INT64_MAX;
+  state_.databases.is_running = false;
+  state_.finished_database_flushes = flushes;
+  round_ended_.notify_all();
+  return pass.result ? next : Deadline::at_ns(std::max(next.at_monotonic_ns(), retry.at_monotonic_ns()));
+}
+
 Deadline Mirror::record_result(TaskState State::* task, const Result<void>& result, bool is_down) {
   Deadline retry;
   bool was_failing = false;
@@ -516,6 +561,26 @@ void Mirror::wait_for_flush(int64_t start_ns, const std::function<void(uint64_t 
       "some changes were not copied; the next comparison by a server, or `ragfs backup verify --repair`, copies them");
 }
 
+bool Mirror::request_database_flush() {
+  const MutexLock lock(mutex_);
+  if (!state_.has_databases || database_task_.stopping()) return false;
+  const bool is_overdue = state_.finished_database_flushes < state_.requested_database_flushes;
+  ++state_.requested_database_flushes;
+  return database_task_.wake() && !is_overdue;
+}
+
+void Mirror::wait_for_database_flush(Deadline limit) {
+  {
+    const MutexLock lock(mutex_);
+    const uint64_t requested = state_.requested_database_flushes;
+    while (state_.finished_database_flushes < requested && round_ended_.wait_until(mutex_, limit)) continue;
+    if (state_.finished_database_flushes >= requested && state_.databases.error.empty()) return;
+  }
+  log(LogLevel::warn, "backup_incomplete",
+      "OpenViking's databases may have changes that were not copied; the next server, or `ragfs backup verify "
+      "--repair`, copies them");
+}
+
 void Mirror::close(std::span<const std::shared_ptr<Mirror>> mirrors,
                    const std::function<void(uint64_t files)>& on_progress) {
   const int64_t start_ns = Clock::system().monotonic_ns();
@@ -523,7 +588,13 @@ void Mirror::close(std::span<const std::shared_ptr<Mirror>> mirrors,
   for (const auto& mirror : mirrors) {
     if (mirror->request_flush()) flushing.push_back(mirror.get());
   }
+  std::vector<Mirror*> with_databases;
+  for (const auto& mirror : mirrors) {
+    if (mirror->request_database_flush()) with_databases.push_back(mirror.get());
+  }
   for (Mirror* const mirror : flushing) mirror->wait_for_flush(start_ns, on_progress);
+  const Deadline limit = Deadline::in_ms(with_slack(kDatabaseFlushLimitMs));
+  for (Mirror* const mirror : with_databases) mirror->wait_for_database_flush(limit);
 }
 
 void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
@@ -531,6 +602,7 @@ void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
   for (const auto& mirror : mirrors) {
     mirror->copier_.request_stop();
     mirror->auxiliary_.request_stop();
+    mirror->database_task_.request_stop();
   }
   const Deadline limit = Deadline::in_ms(kStopLimitMs);
   for (const auto& each : mirrors) {

@@ -4,7 +4,8 @@
 // - The copying task copies the paths that this process has changed.
 // - The auxiliary task runs while a round of the copying task takes long, and copies new changes of other paths.
 // - The comparing task compares both trees in full, at the start and periodically, and so finds all other changes.
-// In a child of fork(), the tasks start with the child's first change. For "hold" and "lost", see reconciler.h.
+// With OpenViking, a fourth task copies its databases (start_database_passes()).
+// In a child of fork(), the first three start with the child's first change. For "hold" and "lost", see reconciler.h.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -58,6 +59,19 @@ class Mirror {
   const BackupStore::Options& options() const { return backup_.options(); }
   // Returns the backup's state as this process knows it, without a request to any storage.
   BackupStatus status() const;
+
+  struct DatabasePass {
+    Result<void> result;
+    std::string refusal;  // for BackupStatus::database_refusal
+  };
+  // Calls `pass` in the background every second, and once more in each close(). A child of fork() never calls it.
+  // Call this at most once.
+  void start_database_passes(std::function<DatabasePass(const Context&)> pass);
+  // Runs `body` as a round, for data that is not among the primary's files.
+  // Errors: those of `body` and of BackupLease::acquire().
+  Result<void> change_backup(const Context& ctx, Authority authority, const std::function<Result<void>(Round&)>& body) {
+    return run_round(ctx, authority, body).result;
+  }
 
   // Checks that the mirror can work, without writing anything.
   // Errors: invalid_operation if the backup refuses this primary, or is on hold after a large loss of files; those of
@@ -120,6 +134,12 @@ class Mirror {
     ChangeSet queued;
     TaskState copying;
     TaskState comparing;
+    TaskState databases;
+    bool has_databases = false;
+    std::string database_refusal;
+    // close() raises the first number. A pass of the databases sets the second to the value that it saw at its start.
+    uint64_t requested_database_flushes = 0;
+    uint64_t finished_database_flushes = 0;
     // The changes that the copying task is working on now, plus its failed changes that still need a retry.
     ChangeSet taken;
     // The changes that the auxiliary task is copying now. Empty while that task is idle.
@@ -138,7 +158,7 @@ class Mirror {
     int64_t compared_at_secs = 0;
 
     bool is_any_task_running() const {
-      return copying.is_running || comparing.is_running || !taken_by_auxiliary.empty();
+      return copying.is_running || comparing.is_running || databases.is_running || !taken_by_auxiliary.empty();
     }
   };
   // The failed changes, and when to retry them. Only the copying task uses this, so it needs no lock.
@@ -173,6 +193,10 @@ class Mirror {
   Deadline next_comparison() const;
   Deadline compare_or_poll();
   Deadline compare_all(const Context& ctx);
+  Deadline copy_databases();
+  // Asks for a pass of the databases. Returns false if there are none, or if an earlier close() has waited in vain.
+  bool request_database_flush();
+  void wait_for_database_flush(Deadline limit);
   void keep_private();
   void record_hold(const OwnershipRecord& record);
   // Records and logs the result of a task's round. Returns the time of the retry; never() after a success.
@@ -209,9 +233,11 @@ class Mirror {
   CondVar round_ended_;
   State state_ RAGFS_GUARDED_BY(mutex_);
   std::shared_ptr<Mirror> leaked_ RAGFS_GUARDED_BY(mutex_);
+  std::function<DatabasePass(const Context&)> database_pass_;  // constant once its task has been woken
   PeriodicTask copier_{"ragfs-mirror", [this] { return copy_changes(); }};
   PeriodicTask auxiliary_{"ragfs-mirror-2", [this] { return copy_unrelated_changes(); }};
   PeriodicTask comparer_{"ragfs-compare", [this] { return compare_or_poll(); }};
+  PeriodicTask database_task_{"ragfs-databases", [this] { return copy_databases(); }};
   const ForkGuard fork_guard_{[this] { reset_in_child(); }};
 };
 

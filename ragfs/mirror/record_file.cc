@@ -83,6 +83,13 @@ Result<std::optional<Bytes>> read_if_present(const Context& ctx, FileSystem& fil
   return std::unexpected(std::move(bytes.error()));
 }
 
+Result<bool> swap_file(const Context& ctx, FileSystem& files, PathView path, const std::optional<Bytes>& expected,
+                       std::string_view replacement) {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, compare_and_swap_file(ctx, files, path, expected, replacement));
+  if (is_swapped) RAGFS_RETURN_IF_ERROR(make_durable(ctx, files, path));
+  return is_swapped;
+}
+
 Result<void> update_file(const Context& ctx, FileSystem& files, PathView path, const FileEdit& edit) {
   constexpr int kMaxSwapAttempts = 30;
   Backoff backoff(5, 200);
@@ -93,8 +100,8 @@ Result<void> update_file(const Context& ctx, FileSystem& files, PathView path, c
     if (edited.size() > RecordFile::kMaxBytes) {
       return fail(ErrorCode::too_large, fmt::format("{} has too many entries; split the mount", path.text()));
     }
-    RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, compare_and_swap_file(ctx, files, path, stored, edited));
-    if (is_swapped) return make_durable(ctx, files, path);
+    RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, swap_file(ctx, files, path, stored, edited));
+    if (is_swapped) return {};
     sleep_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(backoff.next_ns())));
   }
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications", path.text()));

@@ -36,6 +36,11 @@ Result<Path> decode_path(std::string_view text);
 // Returns nullopt if the file does not exist. Errors: those of the storage.
 Result<std::optional<Bytes>> read_if_present(const Context& ctx, FileSystem& files, PathView path);
 
+// Durably replaces the contents `expected`, or creates the file and its directories if `expected` is nullopt. Returns
+// false if another process has changed the file first. Errors: those of the storage.
+Result<bool> swap_file(const Context& ctx, FileSystem& files, PathView path, const std::optional<Bytes>& expected,
+                       std::string_view replacement);
+
 // Receives the contents of a file, or nullopt if it is missing, and returns the new contents. It is called again if
 // another process has changed the file meanwhile.
 using FileEdit = std::function<Result<std::string>(const std::optional<Bytes>&)>;

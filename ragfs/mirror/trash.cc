@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <string>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
@@ -284,6 +285,18 @@ Result<std::vector<Path>> list_trash_folders(const Context& ctx, FileSystem& raw
     folders.insert(folders.end(), of_day.begin(), of_day.end());
   }
   return folders;
+}
+
+Result<void> erase_from_trash(const Context& ctx, FileSystem& raw, std::span<const Path> paths) {
+  AttributeTable attributes(ctx, raw);
+  RAGFS_RETURN_IF_ERROR(attributes.load());
+  for (const Path& path : paths) {
+    RAGFS_DCHECK(path.view().is_within(PathView::from_normal(kTrashPath)));
+    const Result<void> removed = raw.remove_all(ctx, path);
+    if (!removed && !is_absence(removed.error().code)) return removed;
+    attributes.erase_subtree(path);  // the table has the names of files too
+  }
+  return attributes.save();
 }
 
 Result<size_t> expire_trash(const Context& ctx, FileSystem& raw, int64_t retention_days) {

@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -86,6 +87,10 @@ class Trash {
 // Returns all folders of the trash, oldest first. Each holds the copies that one batch of the mirror has removed or
 // replaced. Errors: those of the storage.
 Result<std::vector<Path>> list_trash_folders(const Context& ctx, FileSystem& raw);
+
+// Erases `paths`, which are below folders of the trash, with everything below them. Missing paths are no error.
+// Errors: those of the storage.
+Result<void> erase_from_trash(const Context& ctx, FileSystem& raw, std::span<const Path> paths);
 
 // Runs Trash::expire() on storage for which the caller holds no BackupLease. If `retention_days` is 0, it erases all of
 // the trash.

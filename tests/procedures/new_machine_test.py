@@ -11,9 +11,10 @@ import pytest
 from harness.backup_guide import run_block
 from harness.command import ragfs
 from harness.fake_models import FakeModels
-from harness.openviking_environment import Environment
+from harness.openviking_environment import RELEASE, Environment
 from harness.openviking_server import Api, Server, poll, s3_storage
 from harness.s3_servers import KEY, SECRET
+from harness.sqlite_stores import ACCOUNTS, DATABASES, META_STORE, change, names_in
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -22,6 +23,8 @@ ROOT_KEY = "the-root-key"
 EDITED, REMOVED = "viking://resources/heron.md", "viking://resources/swift.md"
 RESTRICTED = "viking://resources/board/pay.md"
 MEMORY = "viking://user/bob/memories/preferences/tea.md"
+# An earlier OpenViking ignores storage.meta_store. The test then keeps the keys in databases of the same names too.
+HAS_META_STORE = RELEASE >= (0, 6, 0)
 
 
 def client(server: Server, key: str) -> Api:
@@ -46,6 +49,8 @@ class Tenants:
         if user in self.keys:
             self.revoked.append(self.keys[user])
         self.keys[user] = client(self.server, ROOT_KEY).call("POST", route, body)["user_key"]
+        if not HAS_META_STORE:
+            change(self.server.folder / "workspace" / ACCOUNTS, self.keys[user], (self.revoked or [None])[-1])
 
     def write(self, user: str, uri: str, text: str) -> None:
         mode = "replace" if (user, uri) in self.pages else "create"
@@ -78,6 +83,8 @@ class Tenants:
         return {result["uri"] for result in found["resources"] + found["memories"]}
 
     def check(self) -> None:
+        if not HAS_META_STORE:
+            assert names_in(self.server.folder / "workspace" / ACCOUNTS) == set(self.keys.values())
         accounts = client(self.server, ROOT_KEY).call("GET", "admin/accounts")
         assert {account["account_id"] for account in accounts} >= {"acme", "other"}
         assert [client(self.server, key).request("GET", "sessions")[0] for key in self.revoked] == [401]
@@ -95,16 +102,23 @@ class Tenants:
 def try_restore_and_damage(trial: Server) -> None:
     def has_account() -> bool:  # the mirror can lag, and a restore fails for a file that is removed meanwhile
         ragfs("-c", config, "backup", "restore", "/", "--no-trash", "--accept-lost-acls", code=None)
-        return (trial.folder / "workspace/viking/other").exists()
+        return (trial.folder / "workspace/viking/other").exists() and (trial.folder / "workspace" / ACCOUNTS).exists()
 
     config = trial.folder / "ov.conf"
-    config.write_text(json.dumps(trial.settings))
+    storage = trial.settings["storage"] | {"agfs": {"backups": trial.settings["storage"]["agfs"]["backups"]}}
+    config.write_text(json.dumps(trial.settings | {"storage": storage}))
     poll(has_account, "the trial restore")
     ragfs("-c", config, "rm", "-r", "--accept-stale-index", "/local/other")
 
 
+def start_with_databases(server: Server) -> None:
+    server.start()
+    for database in () if HAS_META_STORE else DATABASES:
+        change(server.folder / "workspace" / database)
+
+
 def live_and_stop(old: Server, trial: Server) -> Tenants:
-    old.start()
+    start_with_databases(old)
     tenants = Tenants(old)
     with tenants.chatting():
         tenants.write("alice", EDITED, "The heron sleeps.")
@@ -120,6 +134,7 @@ def live_and_stop(old: Server, trial: Server) -> Tenants:
         tenants.api("alice").call("POST", "system/wait", {})
         tenants.issue_key("bob", "admin/accounts/acme/users/bob/key", {})
     old.stop()
+    assert "action=backup_held" not in old.log()
     return tenants
 
 
@@ -134,12 +149,23 @@ def rebuild_index(server: Server) -> None:
     server.stop()
 
 
+def check_that_an_unknown_account_fails(server: Server) -> None:
+    """The server has been started with new databases, and the files have the old accounts."""
+    run_block("Rebuilding the index", 0, server.folder)
+    server.start("--config", "reindex.conf")
+    with pytest.raises(AssertionError, match="unknown account acme\nunknown account other"):
+        run_block("Rebuilding the index", 1, server.folder, URL=f"http://127.0.0.1:{server.port}")
+    server.stop()
+
+
 @pytest.mark.parametrize(
     "variant",
     [
         "disk",
         pytest.param("started_before", marks=pytest.mark.full),
         pytest.param("encrypted_s3", marks=pytest.mark.full),
+        pytest.param("bucket_lost", marks=pytest.mark.full),
+        pytest.param("bucket_survives", marks=pytest.mark.full),
     ],
 )
 def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
@@ -147,12 +173,16 @@ def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
     backup = {"name": "b", "backend": "local", "params": {"workspace": str(tmp_path / "backup")}}
     settings = {
         "server": {"root_api_key": ROOT_KEY},
-        "storage": {"agfs": {"backups": {"items": [backup]}}},
+        "storage": {"agfs": {"backups": {"items": [backup]}}, "meta_store": META_STORE},
         "encryption": {"api_key_hashing": {"enabled": True}},
     }
     if variant == "encrypted_s3":
         backup.update(backend="s3", params=s3_storage(request.getfixturevalue("minio"), KEY, SECRET)["agfs"]["s3"])
         settings["encryption"] = {"enabled": True, "provider": "local", "local": {"key_file": str(tmp_path / "key")}}
+    if variant.startswith("bucket"):
+        settings["storage"]["agfs"] |= s3_storage(request.getfixturevalue("minio"), KEY, SECRET, variant)["agfs"]
+    if HAS_META_STORE:
+        settings["storage"]["agfs"]["pathlock"] = {"provider": "sqlite"}
     environment = Environment(tmp_path / "venv")
     environment.install()
     with FakeModels() as models, contextlib.ExitStack() as servers:
@@ -163,15 +193,26 @@ def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
         tenants = live_and_stop(old, trial)
         shutil.rmtree(old.folder / "workspace")
 
+        if variant == "bucket_lost":
+            new.settings["storage"]["agfs"]["s3"]["prefix"] = "empty"
         config = new.folder / "ov.conf"
         config.write_text(json.dumps(new.settings))
-        restore = ("-c", config, "backup", "restore", "/", "--no-trash")
+        restore = ("-c", config, "backup", "restore", "/", "--no-trash", "--servers-stopped")
         assert "accounts: acme." in ragfs(*restore, code=1).stderr
         assert not (new.folder / "workspace/viking/acme").exists()
-        if variant == "started_before":
-            new.start()
-            new.stop()
-            assert "accounts.json" in ragfs(*restore, "--accept-lost-acls", code=1).stdout
+        if variant in ("started_before", "bucket_survives"):
+            copy = tmp_path / "backup/.ragfs-mirror/databases/accounts.db"
+            before = copy.read_bytes()
+            if HAS_META_STORE and variant == "bucket_survives":
+                check_that_an_unknown_account_fails(new)
+            else:
+                start_with_databases(new)
+                assert "stop all servers" in ragfs(*restore, code=1).stderr
+                new.stop()
+            assert copy.read_bytes() == before
+            assert variant == "started_before" or "accounts.db is new" in new.log()
+            assert "--replace-databases" in ragfs(*restore, "--accept-lost-acls", "--overwrite", code=1).stderr
+            run_block(RECIPE, 1, new.folder)
         run_block(RECIPE, 0, new.folder)
         rebuild_index(new)
         new.start()

@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/commands/access_rules.h"
+#include "ragfs/cli/commands/backup_databases.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
@@ -20,6 +21,8 @@
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/transfer/copy_privacy.h"
 #include "ragfs/cli/transfer/tree_lease.h"
+#include "ragfs/config/ov_conf.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
@@ -81,12 +84,35 @@ std::string path_in_tree(const std::string& mount, PathView path) {
   return (mount == "/" ? "" : mount) + std::string(path.text());
 }
 
+// Errors: invalid_operation if `refusal` is one; its own.
+Result<void> fail_if_refused(const Result<std::string>& refusal) {
+  RAGFS_RETURN_IF_ERROR(refusal);
+  if (refusal->empty()) return {};
+  return fail(ErrorCode::invalid_operation, *refusal);
+}
+
+// Like with_instance(), but calls `body(Instance&, const Context&, const OvWorkspace&)`. If the operator has confirmed
+// that all servers are stopped, it first checks that for this host.
+template <typename Body>
+ExitCode with_workspace(Session& session, std::string_view command, bool servers_are_stopped, const Body& body) {
+  return with_instance(session, command, [&](Instance& instance, const Context& context) {
+    const Result<OvWorkspace> workspace = ov_workspace(instance.config());
+    if (!workspace) return session.console().report(command, workspace.error());
+    const Result<void> stopped = servers_are_stopped ? check_no_server_runs(session, *workspace) : Result<void>();
+    if (stopped) return body(instance, context, *workspace);
+    const ExitCode code = session.console().report(command, stopped.error(), /*hint=*/"");
+    return stopped.error().code == ErrorCode::invalid_operation ? ExitCode::negative : code;
+  });
+}
+
 // Verifies backups, and prints each difference when it is found.
 class BackupReport {
  public:
-  BackupReport(Console& console, const Context& context, const BackupVerifyOptions& options)
+  BackupReport(Console& console, const Context& context, const OvWorkspace& workspace,
+               const BackupVerifyOptions& options)
       : console_(console),
         context_(context),
+        workspace_(workspace),
         options_(options),
         differences_(console, Json{{"repair", options.repair}}, "differences") {}
 
@@ -102,7 +128,7 @@ class BackupReport {
     const auto on_problem = [&](PathView path, BackupProblem problem) {
       ++differences;
       progress.clear();
-      print_difference(backup, path, kBackupProblemNames[static_cast<size_t>(problem)]);
+      print_difference(backup, path_in_tree(backup.mount, path), kBackupProblemNames[static_cast<size_t>(problem)]);
     };
     const auto on_file = [&](uint64_t size) {
       ++files;
@@ -117,6 +143,8 @@ class BackupReport {
     };
     if (done) done = mirror.verify(context_, {on_problem, on_file, on_skipped});
     progress.clear();
+    const Result<std::string> refusal = done ? verify_databases(mirror, differences) : std::string();
+    if (!refusal) done = std::unexpected(refusal.error());
     if (done && !console_.json()) {
       console_.line(fmt::format("{}: compared {} ({}), {}{}", console_.name(subject),
                                 format_quantity(files, "file", "files"), format_bytes(bytes),
@@ -124,6 +152,7 @@ class BackupReport {
                                 skipped > 0 ? fmt::format(", {} skipped", skipped) : ""));
     }
     if (done) done = mirror.check(context_, OnOutage::wait);
+    if (done) done = fail_if_refused(refusal);
     if (done) done = mirror.check_privacy();
     summaries_.push_back({{"mount", backup.mount},
                           {"name", backup.name},
@@ -151,13 +180,32 @@ class BackupReport {
   Result<void> repair(Mirror& mirror, const std::string& subject) {
     TreeProgress progress(console_, "repairing " + subject);
     progress.count(mirror.primary_files(), PathView());
-    return mirror.synchronize(context_, options_.force, [&](uint64_t size) { progress.advance(1, size); });
+    const Result<void> repaired =
+        mirror.synchronize(context_, options_.force, [&](uint64_t size) { progress.advance(1, size); });
+    // One file that cannot be copied must not keep a revoked key in the backup. The verification reports a refusal.
+    const Authority authority = options_.force ? Authority::forcing : Authority::repairing;
+    const Result<std::string> updated = update_databases(context_, mirror, workspace_, authority);
+    RAGFS_RETURN_IF_ERROR(repaired);
+    RAGFS_RETURN_IF_ERROR(updated);
+    return {};
   }
 
-  void print_difference(const BackupStatus& backup, PathView path, std::string_view problem) {
-    const std::string in_tree = path_in_tree(backup.mount, path);
-    if (!console_.json()) return console_.line(fmt::format("{:9}  {}", problem, console_.name(in_tree)));
-    Json element = json_with_name("path", in_tree);
+  // Returns the first refusal, or "".
+  Result<std::string> verify_databases(Mirror& mirror, uint64_t& differences) {
+    RAGFS_ASSIGN_OR_RETURN(const auto findings, compare_databases(context_, mirror, workspace_));
+    std::string refusal;
+    for (const DatabaseFinding& finding : findings) {
+      if (refusal.empty()) refusal = finding.refusal;
+      if (finding.difference.empty()) continue;
+      ++differences;
+      print_difference(mirror.status(), finding.file, finding.difference);
+    }
+    return refusal;
+  }
+
+  void print_difference(const BackupStatus& backup, const std::string& path, std::string_view problem) {
+    if (!console_.json()) return console_.line(fmt::format("{:9}  {}", problem, console_.name(path)));
+    Json element = json_with_name("path", path);
     element["backup"] = backup.name;
     element["problem"] = problem;
     differences_.add(std::move(element));
@@ -174,6 +222,7 @@ class BackupReport {
 
   Console& console_;
   const Context& context_;
+  const OvWorkspace& workspace_;
   const BackupVerifyOptions& options_;
   JsonListPrinter differences_;
   Json skipped_ = Json::array();
@@ -216,6 +265,7 @@ class RestoreReport {
     // The source is opened first, because begin_restore() treats a backup that it cannot reach as that of another
     // primary. Once the source's store has answered, begin_restore() waits for its outages.
     const Result<std::optional<StoredTree>> source = open_source(sources);
+    is_source_down_ = !source;
     if (const Result<void> checked = source ? check_acls(mount, root, *source) : Result<void>(); !checked) {
       has_found_backup_ = is_refused_ = true;
       const bool needs_operator = checked.error().code == ErrorCode::invalid_operation;
@@ -251,6 +301,23 @@ class RestoreReport {
     }
   }
 
+  // Call this after the files of the whole `mount`. Without `sources`, the mount may be a promoted backup.
+  void restore_workspace(Session& session, const MountStatus& mount, const Mirrors& sources,
+                         const OvWorkspace& workspace, bool replaces_databases) {
+    if (is_refused_ || is_source_down_) return;
+    const Result<StoredTree> tree =
+        sources.empty() ? instance_.stored_tree(mount) : sources.front()->open_backup(context_);
+    if (!tree) return report_failure(mount.path, tree.error());
+    const DatabaseSource source{.raw = *tree->raw,
+                                .keys = tree->is_encrypted ? instance_.keys() : nullptr,
+                                .backup = sources.empty() ? "" : sources.front()->options().name};
+    const DatabaseRestoreOptions options{replaces_databases, options_.dry_run, options_.trash_since};
+    Json& listed = workspace_fields_["databases"] = Json::array();
+    code_ = first_failure(code_, restore_databases(session, context_, workspace, source, options, listed));
+    workspace_fields_["not_in_backup"] = workspace.outside_backup;
+    console_.warn(kBackupRestore, describe_outside_backup(workspace));
+  }
+
   bool is_refused() const { return is_refused_; }
 
   ExitCode finish(PathView path) {
@@ -265,11 +332,13 @@ class RestoreReport {
                     "POST /api/v1/content/reindex");
     }
     if (console_.json()) {
-      paths_.finish({{"restored", restored},
+      Json fields = {{"restored", restored},
                      {"overwritten", overwritten},
                      {"kept", kept},
                      {"unrelated", unrelated},
-                     {"mirroring", is_mirroring_}});
+                     {"mirroring", is_mirroring_}};
+      fields.update(workspace_fields_);
+      paths_.finish(fields);
       return code_;
     }
     console_.line(fmt::format("{}{} restored, {} overwritten, {} kept", options_.dry_run ? "dry run: " : "",
@@ -428,9 +497,11 @@ class RestoreReport {
   JsonListPrinter paths_;
   TreeProgress progress_;
   std::array<uint64_t, 4> files_ = {};  // by RestoreAction
+  Json workspace_fields_ = Json::object();
   bool has_found_backup_ = false;
-  bool is_refused_ = false;     // by check_acls()
-  bool is_incomplete_ = false;  // files may be missing that no backup has
+  bool is_source_down_ = false;  // for the last mount
+  bool is_refused_ = false;      // by check_acls()
+  bool is_incomplete_ = false;   // files may be missing that no backup has
   bool needs_trash_ = false;
   bool is_mirroring_ = true;
   ExitCode code_ = ExitCode::ok;  // of the first error
@@ -459,34 +530,96 @@ std::vector<std::filesystem::path> prepare_missing_directories(Config& config, b
   return created;
 }
 
-// Both return the number of days whose trash they have erased.
-Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, bool force) {
-  RAGFS_ASSIGN_OR_RETURN(const StoredTree backup, mirror.open_backup(context));
-  RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *backup.raw));
-  if (!force || record.header.role != BackupRole::backup) {
-    RAGFS_RETURN_IF_ERROR(mirror.check(context, OnOutage::wait));
-  }
-  return expire_trash(context, *backup.raw, /*retention_days=*/0);
+// With all servers stopped, no other process takes OpenViking's locks. If this program cannot take them either, it uses
+// locks in memory, which leave nothing behind that could block a repeated restore.
+void replace_unusable_locks(Config& config) {
+  if (is_own_lock_provider(config.pathlock.provider)) return;
+  config.pathlock.provider = "memory";
+  config.pathlock.refuses_second_writer = true;
 }
 
-Result<size_t> empty_trash_of(const Context& context, const Instance& instance, const MountStatus& mount, bool force) {
+// A take-over must not report success while the backup has accounts that this workspace lacks.
+Result<void> take_over_backup(const Context& context, Mirror& mirror, const OvWorkspace& workspace,
+                              const FileSink& on_file) {
+  RAGFS_ASSIGN_OR_RETURN(const auto findings, compare_databases(context, mirror, workspace));
+  for (const DatabaseFinding& finding : findings) {
+    if (finding.refusal.empty() || finding.has_equal_contents) continue;
+    return fail(ErrorCode::invalid_operation, "it was not taken over. " + finding.refusal);
+  }
+  RAGFS_RETURN_IF_ERROR(mirror.take_over(context, on_file));
+  return fail_if_refused(update_databases(context, mirror, workspace, Authority::taking_over));
+}
+
+bool is_account_name(const std::string& name) {
+  const Result<Path> path = Path::parse("/" + name);
+  return path && path->view().depth() == 1 && path->view().name() == name && !is_internal_name(name);
+}
+
+// Returns the number of erased entries: the account's directory in each folder, and each old database that names it.
+Result<size_t> erase_account_from_trash(const Context& context, const DatabaseSource& source,
+                                        const std::string& account) {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> folders, list_trash_folders(context, source.raw));
+  std::vector<Path> candidates;
+  for (const Path& folder : folders) {
+    RAGFS_ASSIGN_OR_RETURN(candidates.emplace_back(), Path::join(folder, account));
+  }
+  const auto found = source.raw.stat_many(context, std::vector<PathView>(candidates.begin(), candidates.end()));
+  RAGFS_ASSIGN_OR_RETURN(std::vector<Path> paths, find_trashed_databases(context, source, folders, account));
+  for (size_t i = 0; i < candidates.size(); ++i) {
+    if (!found[i] && !is_absence(found[i].error().code)) return std::unexpected(found[i].error());
+    if (found[i]) paths.push_back(candidates[i]);
+  }
+  RAGFS_RETURN_IF_ERROR(erase_from_trash(context, source.raw, paths));
+  return paths.size();
+}
+
+Result<size_t> erase_trash(const Context& context, const StoredTree& tree, const KeyRing* keys,
+                           const EmptyTrashOptions& options) {
+  if (!options.account) return expire_trash(context, *tree.raw, /*retention_days=*/0);
+  return erase_account_from_trash(context, {.raw = *tree.raw, .keys = keys}, *options.account);
+}
+
+// The copies of an account that is still in the backup reach the trash only later.
+void warn_of_current_copies(Console& console, const Context& context, Mirror& mirror, const std::string& account) {
+  const Result<StoredTree> backup = mirror.open_backup(context);
+  if (!backup || !backup->raw->exists(context, *Path::join(PathView(), account)).value_or(false)) return;
+  console.warn(kEmptyTrash, fmt::format("{} still has the account's current files; if you have deleted the account, "
+                                        "run `ragfs backup verify --repair`, and repeat this command",
+                                        subject_of(mirror.status())));
+}
+
+// Both return the number of days whose trash they have erased, or else the result of erase_account_from_trash().
+Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, const EmptyTrashOptions& options) {
+  RAGFS_ASSIGN_OR_RETURN(const StoredTree backup, mirror.open_backup(context));
+  RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *backup.raw));
+  if (!options.force || record.header.role != BackupRole::backup) {
+    RAGFS_RETURN_IF_ERROR(mirror.check(context, OnOutage::wait));
+  }
+  return erase_trash(context, backup, mirror.options().keys.get(), options);
+}
+
+Result<size_t> empty_trash_of(const Context& context, const Instance& instance, const MountStatus& mount,
+                              const EmptyTrashOptions& options) {
   RAGFS_ASSIGN_OR_RETURN(const StoredTree primary, instance.stored_tree(mount));
   RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *primary.raw));
-  if (record.is_held() && !force) return fail(ErrorCode::invalid_operation, describe_hold(record.header.lost_files));
-  return expire_trash(context, *primary.raw, /*retention_days=*/0);
+  if (record.is_held() && !options.force) {
+    return fail(ErrorCode::invalid_operation, describe_hold(record.header.lost_files));
+  }
+  return erase_trash(context, primary, primary.is_encrypted ? instance.keys() : nullptr, options);
 }
 
 }  // namespace
 
 ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options) {
-  return with_instance(session, kBackupVerify, [&](Instance& instance, const Context& context) {
+  const auto verify = [&](Instance& instance, const Context& context, const OvWorkspace& workspace) {
     const StopSignals signals;
     const Mirrors mirrors = mirrors_named(instance, options.name);
     if (mirrors.empty()) return report_no_backup(session, kBackupVerify, options.name);
-    BackupReport report(session.console(), context, options);
+    BackupReport report(session.console(), context, workspace, options);
     for (const auto& mirror : mirrors) report.verify(*mirror);
     return report.finish();
-  });
+  };
+  return with_workspace(session, kBackupVerify, /*servers_are_stopped=*/false, verify);
 }
 
 ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options) {
@@ -498,12 +631,23 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
   }
   std::vector<std::filesystem::path> created;
   const Result<Instance*> opened = session.instance([&](Config& config) {
-    if (!session.in_shell()) created = prepare_missing_directories(config, options.dry_run);
+    if (session.in_shell()) return;
+    created = prepare_missing_directories(config, options.dry_run);
+    if (options.servers_are_stopped) replace_unusable_locks(config);
   });
   if (!opened) return session.console().report(kBackupRestore, opened.error());
   wait_for_killed_run(session, **opened);
-  return with_path(session, kBackupRestore, options.path, [&](Instance& instance, const Context& ctx, PathView path) {
+  const Result<Path> parsed = Path::parse(options.path);
+  if (!parsed) return session.console().report(kBackupRestore, parsed.error());
+  const PathView path = *parsed;
+  const auto restore_all = [&](Instance& instance, const Context& ctx, const OvWorkspace& workspace) {
     const StopSignals signals;
+    const bool has_databases =
+        instance.config().is_ov_conf && PathView::from_normal(instance.config().mounts.at(0).path).is_within(path);
+    if (options.replaces_databases && !has_databases) {
+      return session.console().report(kBackupRestore, ErrorCode::invalid_argument,
+                                      "--replace-databases needs an ov.conf and the path /");
+    }
     const Mirrors sources = mirrors_named(instance, options.name);
     if (options.name && sources.empty()) return report_no_backup(session, kBackupRestore, options.name);
     const Result<void> may_write = options.dry_run ? Result<void>() : instance.acquire_writer_locks(path, ctx.deadline);
@@ -513,7 +657,9 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
     for (const MountStatus& mount : mounts_with_files(instance)) {
       const PathView mount_path = PathView::from_normal(mount.path);
       if (mount_path.is_within(path)) {
-        report.restore(mount, PathView(), mirrors_of_mount(sources, mount));
+        const Mirrors of_mount = mirrors_of_mount(sources, mount);
+        report.restore(mount, PathView(), of_mount);
+        if (has_databases) report.restore_workspace(session, mount, of_mount, workspace, options.replaces_databases);
       } else if (container && container->path.view() == mount_path) {
         report.restore(mount, path.relative_to(mount_path), mirrors_of_mount(sources, mount));
       }
@@ -522,22 +668,24 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
       if (report.is_refused()) (void)::rmdir(dir.c_str());  // fails if another mount was restored into it
     }
     return report.finish(path);
-  });
+  };
+  return with_workspace(session, kBackupRestore, options.servers_are_stopped, restore_all);
 }
 
-ExitCode run_backup_take_over(Session& session, const std::optional<std::string>& name) {
-  return with_instance(session, kTakeOver, [&](Instance& instance, const Context& context) {
+ExitCode run_backup_take_over(Session& session, const TakeOverOptions& options) {
+  const auto take_over = [&](Instance& instance, const Context& context, const OvWorkspace& workspace) {
     const StopSignals signals;
     Console& console = session.console();
-    const Mirrors mirrors = mirrors_named(instance, name);
-    if (mirrors.empty()) return report_no_backup(session, kTakeOver, name);
+    const Mirrors mirrors = mirrors_named(instance, options.name);
+    if (mirrors.empty()) return report_no_backup(session, kTakeOver, options.name);
     ExitCode code = ExitCode::ok;
     Json taken = Json::array();
     for (const auto& mirror : mirrors) {
       const BackupStatus backup = mirror->status();
       TreeProgress progress(console, "comparing " + subject_of(backup));
       progress.count(mirror->primary_files(), PathView());
-      const Result<void> done = mirror->take_over(context, [&](uint64_t size) { progress.advance(1, size); });
+      const Result<void> done =
+          take_over_backup(context, *mirror, workspace, [&](uint64_t size) { progress.advance(1, size); });
       progress.clear();
       if (!done) {
         code = first_failure(code, report_backup_error(console, kTakeOver, backup, done.error()));
@@ -548,31 +696,43 @@ ExitCode run_backup_take_over(Session& session, const std::optional<std::string>
     }
     if (console.json()) console.line(Json{{"taken_over", taken}}.dump());
     return code;
-  });
+  };
+  return with_workspace(session, kTakeOver, options.servers_are_stopped, take_over);
 }
 
 ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& options) {
+  if (options.account && !is_account_name(*options.account)) {
+    return session.console().report(kEmptyTrash, ErrorCode::invalid_argument,
+                                    "--account needs the name of one directory below a mount, such as acme");
+  }
   return with_instance(session, kEmptyTrash, [&](Instance& instance, const Context& context) {
     Console& console = session.console();
     const Mirrors mirrors = mirrors_named(instance, options.name);
     if (options.name && mirrors.empty()) return report_no_backup(session, kEmptyTrash, options.name);
     ExitCode code = ExitCode::ok;
-    size_t days = 0;
+    size_t count = 0;
     const auto add = [&](const std::string& subject, const Result<size_t>& erased) {
-      days += erased.value_or(0);
+      count += erased.value_or(0);
       if (!erased) code = first_failure(code, report_about(console, kEmptyTrash, subject, erased.error()));
     };
     for (const auto& mirror : mirrors) {
-      add(subject_of(mirror->status()), empty_trash_of(context, *mirror, options.force));
+      add(subject_of(mirror->status()), empty_trash_of(context, *mirror, options));
+      if (options.account) warn_of_current_copies(console, context, *mirror, *options.account);
     }
     if (!options.name && code == ExitCode::ok) {
       for (const MountStatus& mount : mounts_with_files(instance)) {
-        add(mount.path, empty_trash_of(context, instance, mount, options.force));
+        add(mount.path, empty_trash_of(context, instance, mount, options));
       }
     }
     if (code != ExitCode::ok) return code;
-    console.line(console.json() ? Json{{"erased_days", days}}.dump()
-                                : "erased the trash of " + format_quantity(days, "day", "days"));
+    if (console.json()) {
+      console.line(Json{{options.account ? "erased_entries" : "erased_days", count}}.dump());
+    } else if (options.account) {
+      console.line(fmt::format("erased {} of {} from the trash", format_quantity(count, "entry", "entries"),
+                               console.name(*options.account)));
+    } else {
+      console.line("erased the trash of " + format_quantity(count, "day", "days"));
+    }
     return code;
   });
 }

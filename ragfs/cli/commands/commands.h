@@ -140,14 +140,20 @@ struct BackupRestoreOptions {
   bool overwrite = false;
   bool dry_run = false;
   bool accepts_lost_acls = false;
+  bool replaces_databases = false;
+  bool servers_are_stopped = false;
 };
 ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options);
 
-// Without a `name`, takes over all backups.
-ExitCode run_backup_take_over(Session& session, const std::optional<std::string>& name);
+struct TakeOverOptions {
+  std::optional<std::string> name;  // unset = all backups
+  bool servers_are_stopped = false;
+};
+ExitCode run_backup_take_over(Session& session, const TakeOverOptions& options);
 
 struct EmptyTrashOptions {
-  std::optional<std::string> name;  // unset = all backups and mounts
+  std::optional<std::string> name;     // unset = all backups and mounts
+  std::optional<std::string> account;  // unset = the whole trash
   bool force = false;
 };
 ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& options);

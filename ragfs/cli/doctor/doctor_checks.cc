@@ -12,6 +12,7 @@
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/cli/commands/backup_databases.h"
 #include "ragfs/cli/doctor/module_probe.h"
 #include "ragfs/cli/doctor/queue_format.h"
 #include "ragfs/cli/doctor/replica_state.h"
@@ -91,6 +92,39 @@ Finding check_mirror(Mirror& mirror) {
     return Finding::warning(subject, is_private.error().message);
   }
   return {subject, fmt::format("{} {} accepts this primary", backup.type, backup.detail)};
+}
+
+void check_database_copies(Mirror& mirror, const OvWorkspace& workspace, std::vector<Finding>& findings) {
+  const std::string subject = fmt::format("databases in backup {}", mirror.options().name);
+  const auto compared = compare_databases({.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)}, mirror, workspace);
+  if (!compared) return findings.push_back(failure_finding(subject, compared.error()));
+  for (const DatabaseFinding& database : *compared) {
+    if (!database.refusal.empty()) {
+      findings.push_back({subject, database.refusal, "", ExitCode::io});
+    } else if (database.difference.empty()) {
+      findings.push_back({subject, database.file + " equals its copy"});
+    } else {
+      findings.push_back(Finding::warning(subject,
+                                          fmt::format("the copy of {} is {}", database.file, database.difference),
+                                          "if that persists, run `ragfs backup verify --repair`"));
+    }
+  }
+}
+
+void check_mirrors(const Instance& instance, std::vector<Finding>& findings) {
+  if (instance.mirrors().empty()) return;
+  const Result<OvWorkspace> workspace = ov_workspace(instance.config());  // check_backup_scope() reports an error
+  for (const auto& mirror : instance.mirrors()) {
+    findings.push_back(check_mirror(*mirror));
+    if (findings.back().passed() && workspace) check_database_copies(*mirror, *workspace, findings);
+  }
+}
+
+void check_backup_scope(const Config& config, std::vector<Finding>& findings) {
+  if (config.mounts.empty() || config.mounts[0].backups.empty()) return;
+  const Result<OvWorkspace> workspace = ov_workspace(config);
+  if (!workspace) return findings.push_back(failure_finding("backups", workspace.error()));
+  findings.push_back({"backups", describe_outside_backup(*workspace), "keep these another way, or create them again"});
 }
 
 // Stores, reads and erases a test value. Returns the name and version of the engine, if the provider reports them.
@@ -283,7 +317,7 @@ void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings)
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   const CacheReport cache = instance.cache_report();  // only once, because it covers all mounts
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, cache, mount));
-  for (const auto& mirror : instance.mirrors()) findings.push_back(check_mirror(*mirror));
+  check_mirrors(instance, findings);
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
     findings.push_back(Finding::warning("start", warning));
@@ -427,6 +461,7 @@ std::vector<Finding> run_checks(Session& session, const Serving& serving) {
   }
   if (for_openviking) {
     check_openviking_storage(*config, serving, findings);
+    check_backup_scope(*config, findings);
     if (std::optional<Finding> queues = check_queue_format(*config)) findings.push_back(*std::move(queues));
     if (std::optional<Finding> replicas = check_replica_state(*config)) findings.push_back(*std::move(replicas));
     return findings;

@@ -138,24 +138,33 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
   restore->add_flag("--overwrite", options->overwrite, "also replace files that differ");
   restore->add_flag("--accept-lost-acls", options->accepts_lost_acls,
                     "confirm that OpenViking's access rules must be set again");
+  restore->add_flag("--replace-databases", options->replaces_databases,
+                    "also replace OpenViking's databases that differ; this can revive revoked keys");
+  restore->add_flag("--servers-stopped", options->servers_are_stopped,
+                    "confirm that no OpenViking runs on any host, so that its locks are not needed");
   restore->add_flag("--dry-run", options->dry_run, "only print what would be restored");
 }
 
 void add_backup_take_over(CLI::App& backup, Session& session, const AddSubcommand& add) {
-  const auto name = std::make_shared<std::optional<std::string>>();
+  const auto options = std::make_shared<TakeOverOptions>();
   auto* take = add(backup, "take-over", "make a restored mount the primary of its backups",
                    "examples:\n  ragfs -c ragfs.yaml backup take-over\n"
                    "The old primary can then no longer change them. exit code 1: the mount lacks a copy",
-                   [&session, name] { return run_backup_take_over(session, *name); });
-  take->add_option("NAME", *name, "backup to take over (default: all)");
+                   [&session, options] { return run_backup_take_over(session, *options); });
+  take->add_option("NAME", options->name, "backup to take over (default: all)");
+  take->add_flag("--servers-stopped", options->servers_are_stopped, "refuse if a server runs on this host");
 }
 
 void add_backup_empty_trash(CLI::App& backup, Session& session, const AddSubcommand& add) {
   const auto options = std::make_shared<EmptyTrashOptions>();
   auto* empty = add(backup, "empty-trash", "erase the removed and replaced copies for good",
-                    "examples:\n  ragfs -c ragfs.yaml backup empty-trash offsite",
+                    "examples:\n  ragfs -c ragfs.yaml backup empty-trash offsite\n"
+                    "  ragfs -c ov.conf backup empty-trash --account acme",
                     [&session, options] { return run_backup_empty_trash(session, *options); });
   empty->add_option("NAME", options->name, "backup to clean (default: all, and mounts that were backups)");
+  empty
+      ->add_option("--account", options->account, "erase only this account's files, and the old databases that name it")
+      ->type_name("NAME");
   empty->add_flag("--force", options->force, "even if the backup waits for an operator");
 }
 

@@ -176,6 +176,10 @@ ComponentHealth backup_health(const BackupStatus& backup) {
     return as(HealthState::degraded, "the backup waits for an operator", describe_hold(backup.held_files),
               "`ragfs backup verify` lists the lost files as surplus; new writes are still copied");
   }
+  if (!backup.database_refusal.empty()) {
+    return as(HealthState::degraded, "the backup waits for an operator", backup.database_refusal,
+              "`ragfs backup verify` lists all such databases; the files are still copied");
+  }
   if (backup.lag_seconds <= kMaxLagSeconds) return health;
   return as(HealthState::degraded, "the backup is more than 5 minutes behind", "",
             "wait for a new backup to fill; otherwise check the latency of its storage");

@@ -25,8 +25,9 @@ Result<void> check_locks_are_visible(const PathLockConfig& pathlock) {
   if (is_own_lock_provider(pathlock.provider)) return {};
   return fail(ErrorCode::read_only,
               "OpenViking keeps its path locks in " + pathlock.provider +
-                  ", where this program cannot see them. Make the change through OpenViking, or stop the server and "
-                  "use a copy of ov.conf with storage.agfs.pathlock.provider \"filesystem\"",
+                  ", where this program cannot see them. Make the change through OpenViking, or stop all servers. "
+                  "Then add --servers-stopped to `backup restore`, or give another command a copy of ov.conf with "
+                  "storage.agfs.pathlock.provider \"filesystem\"",
               ENOLCK);
 }
 
