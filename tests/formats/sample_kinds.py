@@ -7,12 +7,14 @@ import json
 import shutil
 from pathlib import Path
 
+from harness.command import ragfs
 from harness.config import local_mount, s3_mount
 from harness.module_process import ModuleProcess
 from harness.s3_deployed import send
 from harness.s3_deviations import drops_final_slash
 from harness.s3_proxy import DENIED, S3Proxy
 from harness.s3_servers import KEY, SECRET
+from harness.sqlite_stores import ACCOUNTS, DATABASES, change, names_in
 from harness.support import run
 from sample_site import MariadbServer, Minio, Moto, PostgresqlServer, Redis, Site, files_below, plant
 
@@ -487,6 +489,55 @@ class IncompleteBackup(Backup):
         assert site.read(self.agfs(site, self.restored(site))) == self.files | {"copied.md": b"copied"}
 
 
+class BackupWithDatabases(Kind):
+    """OpenViking's databases, and their copies in a plain and an encrypted backup. One copy has been replaced."""
+
+    def ragfs(self, site: Site, workspace: Path, *arguments, code: int = 0) -> str:
+        backups = [
+            {
+                "name": name,
+                "backend": "local",
+                "params": {"workspace": str(plant(site.folder / name, {}))},
+                "encryption": {"enabled": name == "encrypted"},
+            }
+            for name in ("plain", "encrypted")
+        ]
+        settings = {
+            "storage": {
+                "workspace": str(workspace),
+                "meta_store": {"provider": "sqlite"},
+                "agfs": {"backups": {"items": backups}},
+            },
+            "encryption": {"enabled": True, "local": {"root_key": FIRST_KEY}},
+        }
+        config = site.new_folder() / "ov.conf"
+        config.write_text(json.dumps(settings))
+        return ragfs("-c", config, *arguments, code=code, program=site.program).stderr
+
+    def write(self, site: Site) -> None:
+        workspace = plant(site.folder / "workspace", {"viking": None})
+        self.ragfs(site, workspace, "write", "/local/a.md", "text")
+        for database in DATABASES:
+            change(workspace / database, add="first")
+        self.ragfs(site, workspace, "backup", "verify", "--repair")
+        change(workspace / ACCOUNTS, add="潮汐")
+        self.ragfs(site, workspace, "backup", "verify", "--repair")
+
+    def check(self, site: Site) -> None:
+        for backup in ("plain", "encrypted"):
+            target, restore = site.new_folder(), ("backup", "restore", "/", "--from", backup)
+            self.ragfs(site, target, *restore)
+            assert [names_in(target / database) for database in DATABASES] == [{"first", "潮汐"}, {"first"}, {"first"}]
+            self.ragfs(site, target, *restore, "--replace-databases", "--trash-since", "2020-01-01")
+            assert names_in(target / ACCOUNTS) == {"first"}
+        # The copies still belong to the sample's databases, and refuse an older one.
+        workspace = site.folder / "workspace"
+        change(workspace / ACCOUNTS, add="later")
+        self.ragfs(site, workspace, "backup", "verify", "--repair")
+        shutil.copy(target / ACCOUNTS, workspace / ACCOUNTS)
+        assert "is older than its copy" in self.ragfs(site, workspace, "backup", "verify", "--repair", code=1)
+
+
 KINDS = {
     "encrypted": Encrypted(),
     "rotated_key": RotatedKey(),
@@ -512,4 +563,5 @@ KINDS = {
     "pending_removals": PendingRemovals(),
     "promoted_backup": PromotedBackup(),
     "incomplete_backup": IncompleteBackup(),
+    "backup_with_databases": BackupWithDatabases(),
 }

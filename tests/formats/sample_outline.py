@@ -9,6 +9,7 @@ import ctypes
 import json
 import re
 import sqlite3
+import tempfile
 import zlib
 from pathlib import Path
 
@@ -32,7 +33,7 @@ VARYING = {
     r"\b[12]\d{9}\b": "SECONDS",
 }
 # For each record of the mirror, the positions of the numbers that are random IDs, counters or times.
-VARYING_NUMBERS = {"mirror": (0, 1, 2, 4, 6), "pairings": (0, 2), "removal": (1,)}
+VARYING_NUMBERS = {"mirror": (0, 1, 2, 4, 6), "pairings": (0, 2), "removal": (1,), "database": (0, 2, 3)}
 
 
 def masked(text: str) -> str:
@@ -53,7 +54,12 @@ def without_checksum(record: bytes) -> str:
 def mirror_record(record: bytes) -> list[str]:
     header, _, texts = without_checksum(record).partition("\n")
     name, version, *numbers = header.split(" ")
-    for position in VARYING_NUMBERS.get(name.removeprefix("ragfs-"), ()):
+    varying = VARYING_NUMBERS.get(name.removeprefix("ragfs-"), ())
+    if name == "ragfs-pairings":  # three numbers for each backup, in the order of the random IDs
+        groups = sorted((numbers[at : at + 3] for at in range(0, len(numbers), 3)), key=lambda group: group[1])
+        numbers = [number for group in groups for number in group]
+        varying = [position for position in range(len(numbers)) if position % 3 in varying]
+    for position in varying:
         numbers[position] = "NUMBER" if int(numbers[position], 16) else "0"
     paths = [masked(text) for text in texts.split("\0")]
     if name == "ragfs-attributes":  # one number for each path; the number of trash folders varies
@@ -68,12 +74,20 @@ def sqlite_database(file: Path) -> list[str]:
             rows = database.execute(f"SELECT * FROM {table}")
             for row in rows:
                 values = {column[0]: value for column, value in zip(rows.description, row)}
-                for column in values.keys() & {"mod_nanos", "version", "parts", "owner", "consumer"}:
+                for column in values.keys() & {"mod_nanos", "version", "parts", "owner", "consumer", "copy_id"}:
                     values[column] = type(values[column]).__name__
                 if isinstance(values.get("data"), bytes):
                     values["data"] = f"crc-{zlib.crc32(values['data']):x}"
                 lines.append(masked(f"{table} {values}"))
     return sorted(lines)
+
+
+def database_copy(content: bytes) -> list[str]:
+    record, image = content[:102], content[102:]
+    assert int(record.split(b"\n")[0].split()[-1], 16) == xxh3(image)
+    with tempfile.NamedTemporaryFile() as file:
+        Path(file.name).write_bytes(image)
+        return mirror_record(record) + sqlite_database(Path(file.name))
 
 
 def sql_schema(dump: str) -> list[str]:
@@ -115,7 +129,9 @@ def outline(folder: Path) -> set[str]:
     for name, content in files.items():
         if content is None or TRANSIENT.search(name) or DISPENSABLE.search(name):
             continue
-        if name.endswith(".db"):
+        if ".ragfs-mirror/databases/" in name:
+            parts = database_copy(content) if content.startswith(b"ragfs-") else describe(name, content)
+        elif name.endswith(".db"):
             parts = sqlite_database(folder / name)
         elif name == "database.sql":
             parts = sql_schema(content.decode(errors="replace"))

@@ -87,6 +87,11 @@ def wait_for_health(server: ModuleProcess, status: str, text: str = "") -> None:
     assert wait_until(matches, TIMEOUT_S), server("health")
 
 
+def metric(server: ModuleProcess, name: str) -> float:
+    (value,) = (series["value"] for series in server("metrics") if series["name"] == f"ragfs_multiwrite_{name}")
+    return value
+
+
 def test_workers_copy_each_change(old):
     with old.serve() as first, old.serve() as second:
         for number in range(3):
@@ -152,7 +157,7 @@ def test_a_copy_belongs_to_one_database(old, tmp_path, case):
 
     with old.serve() as server:
         wait_for_health(server, "degraded", case)
-        assert [series["value"] for series in server("metrics") if series["name"].endswith("write_failing")] == [1]
+        assert metric(server, "failing") == 1
         assert "stop all servers" in old.run(*RESTORE, "--replace-databases", code=1)
         server("close")
     assert case in old.run("backup", "verify", "--repair", code=1)
@@ -368,11 +373,13 @@ def test_an_idle_server_sends_nothing_and_an_outage_loses_nothing(tmp_path, mini
         place = {key: s3[key] for key in ("bucket", "region", "prefix")} | {"endpoint": proxy.url}
         keys = {"access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
         with old.serve({"backend": "s3fs", "params": place | keys}) as server:
+            server("write", "/local/page", b"text")
             is_down = True
-            wait_for_health(server, "degraded")
             change(old.accounts, add="new key", remove="old key")
+            wait_for_health(server, "degraded")
             is_down = False
             wait_for_health(server, "healthy")
+            assert wait_until(lambda: metric(server, "last_comparison_timestamp_seconds") > 0, TIMEOUT_S)
             change(old.accounts, add="last key")
             server("close")
             requests.clear()
