@@ -121,7 +121,8 @@ const Section& prefetch_fields() {
       "comes into use.",
       {
           field("enabled", &PrefetchSection::enabled)
-              .help("`true`: all of these reads, on all mounts. `false`: none. Unset: only the abstracts on S3 and "
+              .help("`true`: all of these reads, but only abstracts and listings where `content_revalidate_ms` is 0. "
+                    "`false`: none. Unset: only the abstracts on S3 and "
                     "database servers and the files of S3 directories, and not in a single CLI command."),
           field("concurrency", &PrefetchSection::concurrency)
               .help("Maximum number of concurrent prefetch reads.")

@@ -61,7 +61,8 @@ const Section& queue_fields() {
       "queuefs: where messages are stored (docs/guides/sql.md).",
       {
           field("in_redis", &QueueSection::in_redis)
-              .help("Store messages in the server of `storage.agfs.cache.redis`, in the format of upstream RAGFS. All "
+              .help("Store messages in the server of `storage.agfs.cache.redis`, in the format that OpenViking had "
+                    "before 0.5.6. All "
                     "processes with the same `namespace` share them."),
           field("db_path", &QueueSection::db_path)
               .help("Required without `in_redis`: an SQLite file, created if missing, or `\":memory:\"`, which is lost "
