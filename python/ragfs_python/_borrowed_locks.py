@@ -186,7 +186,10 @@ class BorrowedLocks:
             # The extension rejects an invalid context or path before it changes anything.
             if not isinstance(ctx, dict) or ctx.get("disable_auto_pathlock") == "true":
                 return mutate(*args)
-            requests = self._requests_of(name, args, ctx)
+            requests = self._native._automatic_locks(name, args)
+            if requests and name == "rm" and self._has_storage and self._seems_missing(args[0]):
+                # This raises the error for a missing file, whose lock would create its parents.
+                self._native.stat(args[0], {**ctx, "bypass_cache": "true"})
             own_ctx = {key: value for key, value in ctx.items() if key != "lease_ref"}
             if not requests:
                 return mutate(*args[:-1], own_ctx)
@@ -194,24 +197,6 @@ class BorrowedLocks:
                 return mutate(*args[:-1], {**own_ctx, **deadline})
 
         return locked
-
-    def _requests_of(self, name: str, args: tuple[Any, ...], ctx: dict[str, str]) -> list[Request]:
-        targets = [(args[0], name == "rm" and args[1] is True)]
-        if name == "mv":
-            targets = [(args[0], self._confirmed_stat(args[0], ctx)["isDir"]), (args[1], False)]
-        elif name == "copy_within_mount":
-            targets = [(args[1], False)]
-        elif name == "write_context":
-            parts = zip(args[1:4], (args[4], ".abstract.md", ".overview.md"))
-            targets = [(f"{args[0]}/{file}", False) for content, file in parts if content is not None]
-        elif name == "rm" and self._has_storage:
-            self._confirmed_stat(args[0], ctx)  # the lock of a missing file would create its parents
-        paths = [(self._native._normalize(path), is_tree) for path, is_tree in targets]
-        return [{"path": path, "kind": "tree" if is_tree else "exact"} for path, is_tree in paths if path]
-
-    def _confirmed_stat(self, path: str, ctx: dict[str, str]) -> Mapping[str, Any]:
-        (cached,) = self._native.stat_many([path], ctx)
-        return self._native.stat(path, {**ctx, "bypass_cache": "true"}) if isinstance(cached, Exception) else cached
 
     @contextlib.contextmanager
     def _lease_for(self, requests: list[Request], ctx: dict[str, str]) -> Iterator[_Lease]:

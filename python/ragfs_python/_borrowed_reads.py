@@ -6,11 +6,11 @@ Thread safety: all methods may be called from any thread.
 """
 
 import inspect
-import os
 import posixpath
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
+from . import _extension
 from ._extension import Client
 from ._lender import LenderClient, Mount
 
@@ -67,6 +67,5 @@ class BorrowedReads:
         mount = max(containing, key=lambda mount: len(mount.path), default=None)
         if mount is None or mount.fstype != "localfs":
             return mount is not None
-        root = os.path.realpath(str(mount.parameters["local_dir"]))
-        target = os.path.realpath(os.path.join(root, posixpath.relpath(normal, mount.path)))
-        return os.path.commonpath([root, target]) == root
+        local_dir = str(mount.parameters["local_dir"])
+        return bool(_extension.native().stays_inside(local_dir, posixpath.relpath(normal, mount.path)))
