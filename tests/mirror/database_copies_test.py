@@ -107,6 +107,12 @@ def test_workers_copy_each_change(old):
     assert [len(names) for names in old.trashed()] == [1, 2, 3, 4]  # one copy for each change
     assert sorted(os.listdir(old.copy.parent)) == ["accounts.db", "compile.db", "watch.db"]
     assert old.backup.stat().st_mode & 0o077 == 0
+
+
+def test_the_snapshot_of_a_killed_process_is_removed(old):
+    (lock,) = old.accounts.parent.glob("accounts.db.*.lock")
+    lock.with_suffix(".snapshot").write_text("half a database")
+    old.run("backup", "verify", "--repair")
     assert not list(old.workspace.rglob("*.snapshot*"))
 
 
