@@ -71,6 +71,7 @@ SLEEPS = {
     "ragfs/mirror/promotion.cc": "waits until the lease of another process has ended",
     "ragfs/mirror/reconciler.cc": "pause before missing files are checked again",
     "ragfs/mirror/record_file.cc": "backoff after a lost compare-and-swap",
+    "ragfs/runtime/databases/database_file.cc": "the kernel has no timed wait for a file lock",
     "ragfs/runtime/sole_writer_lock.cc": "polls the lock of another process",
     "ragfs/providers/plugin/host_session.cc": "polls for the exit of the host and of its last reader",
     "ragfs/runtime/caching/cache_manager.cc": "waits until a late request can no longer be applied",
