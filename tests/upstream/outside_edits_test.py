@@ -335,6 +335,20 @@ def test_a_request_reuses_its_check_until_it_has_a_reason_not_to(server, store):
     assert [second_read(lambda files: [], flag) for flag in ("refresh", "bypass_cache")] == ["new", "new"]
 
 
+@pytest.mark.parametrize("way", ["write", "read outside a request"])
+def test_a_removal_is_new_although_the_file_was_missing_before(server, store, way):
+    files = Files(server, store, "file")
+    assert script(server, files.read("flag")) == ["AGFSNotFoundError"]
+    if way == "write":
+        script(server, ["write", files.path("flag")])
+    else:
+        files.put("flag")
+        assert script(server, ["detached", False, [files.read("flag")]]) == [["new"]]
+    steps = [files.read("file"), lambda: (files.put("file"), files.remove("flag")), files.read("flag")]
+    first, flag, second = script(server, *steps, files.read("file"))
+    assert first == "old" and (flag != "AGFSNotFoundError" or second == "new")  # an early check may have found the flag
+
+
 def test_the_check_of_a_read_does_not_hide_a_directory_from_a_stat(server, store):
     files = Files(server, store, "file")
     script(server, ["call", "ls", files.path()], files.read("directory"))

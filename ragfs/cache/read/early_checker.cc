@@ -149,6 +149,7 @@ void EarlyChecker::send(EarlyCheck& check) {
   LookupResult lookup = is_stat ? LookupResult() : reader_.lookup(target, ObjectKind::file, ctx.deadline);
   // With `content_revalidate_ms`, an earlier check may still last.
   if (lookup.hit ? checks_.is_checked(target, *lookup.hit) : checks_.is_checked_missing(target)) return;
+  if (lookup.hit || lookup.unconfirmed) on_cached_file(path);
   check.was_sent.store(true);
   mount_.counters().add(CacheCounter::early_check);
   if (is_stat) {

@@ -34,6 +34,9 @@ class EarlyChecker {
   bool await(const Context& ctx, PathView path, CheckedCall::Kind kind);
   // Call this before a call sends a check of its own. It may wait for the provider.
   void before_check(const Context& ctx, PathView path, CheckedCall::Kind kind);
+  // Call this before the check of a cached file, also without a request. The entry may come from a write, or from a
+  // read whose result no request has recorded.
+  void on_cached_file(PathView path) { results_.forget_absence(path); }
 
   // `is_checked` says whether the call needs a check, so that the next requests should send it early.
   void on_file(PathView path, const FileMeta& meta, bool is_checked);

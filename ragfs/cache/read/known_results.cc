@@ -49,6 +49,14 @@ int64_t KnownResults::add_listing_error(PathView path, ErrorCode code) {
   return add(path, /*is_listing=*/true, static_cast<uint64_t>(code));
 }
 
+void KnownResults::forget_absence(PathView path) {
+  const uint64_t key = hash64(path.text(), seed_);
+  const MutexLock lock(mutex_);
+  if (slots_.empty()) return;
+  Slot& slot = slots_[key % kKnownResultSlots];
+  if (slot.key == key && slot.fingerprint == static_cast<uint64_t>(ErrorCode::not_found)) slot = {};
+}
+
 int64_t KnownResults::add(PathView path, bool is_listing, uint64_t fingerprint) {
   const uint64_t key = hash64(path.text(), is_listing ? ~seed_ : seed_);
   const MutexLock lock(mutex_);

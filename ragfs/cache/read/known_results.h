@@ -26,6 +26,8 @@ class KnownResults {
   int64_t add_error(PathView path, ErrorCode code);
   int64_t add_listing(PathView path, std::span<const FileInfo> entries);
   int64_t add_listing_error(PathView path, ErrorCode code);
+  // Call this if the file has existed. All absences of a path look alike, so the next one would otherwise seem old.
+  void forget_absence(PathView path);
 
  private:
   struct Slot {
