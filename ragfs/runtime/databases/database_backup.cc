@@ -59,7 +59,7 @@ std::string describe_refusal(const std::string& file, const DatabaseComparison& 
   const auto describe = [&](std::string_view problem, std::string_view option) {
     return fmt::format(
         "{} {}, so the backup keeps its copy. To get that copy back, stop OpenViking and run `ragfs backup restore / "
-        "--no-trash{}`. `ragfs backup verify --repair --force` instead moves it to the trash",
+        "--no-trash --servers-stopped{}`. `ragfs backup verify --repair --force` instead moves it to the trash",
         file, problem, option);
   };
   constexpr std::string_view kReplace = " --replace-databases";
@@ -74,7 +74,7 @@ std::string describe_refusal(const std::string& file, const DatabaseComparison& 
     case DatabaseStanding::damaged:
       return fmt::format(
           "{} is damaged ({}), so it is not copied. Stop OpenViking, and repair the file or run `ragfs backup restore "
-          "/ --no-trash{}`",
+          "/ --no-trash --servers-stopped{}`",
           file, comparison.snapshot.damage, kReplace);
     default: return "";
   }
