@@ -139,8 +139,7 @@ TEST_P(WarmStatements, MemoryLocksAndParentChecksRunNoneAfterAWrite) {
   EXPECT_EQ(count_statements([&] { ensure("/m/top"); }), 1U);
   for (const auto& [name, call] : calls) {
     for (const char* path : {"/m/a/d/f", "/m/a/beside", "/m/top"}) ASSERT_TRUE(ours_->writer().write(ctx_, path, "x"));
-    // A lock set makes the cache doubt its path, so the next one checks the parent of a missing file again.
-    EXPECT_EQ(count_statements(call), name == "missing file" ? 1U : 0U) << name;
+    EXPECT_EQ(count_statements(call), 0U) << name;
   }
 }
 
