@@ -6,8 +6,10 @@ Thread safety: everything may be used from any thread.
 import asyncio
 import copy
 import ctypes
+import importlib.machinery
 import importlib.util
 import os
+import shutil
 import sys
 import threading
 import weakref
@@ -132,13 +134,49 @@ class _AsyncThreads:
 _async_threads = _AsyncThreads()
 
 
+class _ModuleForClients:
+    """The lender has one global table of its sleeping threads. In a child of fork(), that table points to the memory of
+    threads that no longer exist, and a new client can crash on it. Such a child therefore loads a copy of the library.
+    """
+
+    def __init__(self) -> None:
+        self._has_lost_threads = False
+        self._copy: ModuleType | None = None
+
+    def on_lost_threads(self) -> None:
+        self._has_lost_threads, self._copy = True, None
+
+    def get(self) -> ModuleType:
+        if not self._has_lost_threads:
+            return load()
+        if self._copy is None:
+            self._copy = self._load_copy()
+        return self._copy
+
+    @staticmethod
+    def _load_copy() -> ModuleType:
+        # The descriptor stays open, because the dynamic loader would take another file with its path for this one.
+        descriptor = os.memfd_create("ragfs-lender")
+        with open(str(load().__file__), "rb") as original, open(descriptor, "wb", closefd=False) as duplicate:
+            shutil.copyfileobj(original, duplicate)
+        loader = importlib.machinery.ExtensionFileLoader(f"_copy{_NAME}", f"/proc/self/fd/{descriptor}")
+        module = importlib.util.module_from_spec(
+            importlib.machinery.ModuleSpec(loader.name, loader, origin=loader.path)
+        )
+        loader.exec_module(module)
+        return module
+
+
+_module_for_clients = _ModuleForClients()
+
+
 class LenderClient:
     """A client of the lender. Each one starts a thread for each core."""
 
     def __init__(
         self, config: dict[str, Any], config_path: str | None = None, git_config_path: str | None = None
     ) -> None:
-        self._client = load().RAGFSBindingClient(config_path, config, git_config_path)
+        self._client = _module_for_clients.get().RAGFSBindingClient(config_path, config, git_config_path)
         self.arguments = Arguments(config_path, config, git_config_path)
         self.is_inherited = False  # by a child of fork()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -206,6 +244,7 @@ _clients: weakref.WeakSet[LenderClient] = weakref.WeakSet()
 def _disown_all() -> None:
     for client in list(_clients):
         client._disown()
+        _module_for_clients.on_lost_threads()
 
 
 os.register_at_fork(after_in_child=_disown_all)

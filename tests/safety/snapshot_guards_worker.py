@@ -575,9 +575,10 @@ def a_child_of_fork_takes_snapshots():
     if (child := os.fork()) == 0:
         signal.alarm(120)
         check_round_trip(client, b"in the child")
+        assert "memfd:ragfs-lender" in Path("/proc/self/maps").read_text()  # the parent's library crashes at times
         client.close()
         sys.exit(0)
-    assert os.waitpid(child, 0)[1] == 0
+    assert (status := os.waitpid(child, 0)[1]) == 0, status
     assert len(client.git_log(**MAIN, paths=["d/f"])) == 6
     check_round_trip(client, b"in the parent again")
 
