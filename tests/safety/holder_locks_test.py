@@ -248,24 +248,29 @@ def test_holders_race_with_removals(store):
     race([store.start(release=NEW), store.start(release=NEW), store.start()], removes=True)
 
 
-def start_real_module(store: Store) -> Peer:
+def start_real_module(store: Store, request) -> Peer:
     plugin, parameters = store.mount
-    # Its listing cache would hide our lock files.
-    mount = (plugin, parameters | ({"cache_enabled": False, "stat_cache_enabled": False} if plugin == "s3fs" else {}))
-    return store.start("upstream", mounts={"/local": mount})
+    if plugin == "s3fs":  # Its listing cache would hide our lock files.
+        uncached = {"cache_enabled": False, "stat_cache_enabled": False}
+        parameters = parameters | uncached | {"endpoint": request.getfixturevalue("minio_for_upstream")}
+    return store.start("upstream", mounts={"/local": (plugin, parameters)})
 
 
 @pytest.mark.integration
 @on_disk_and_s3
-def test_a_race_with_the_real_module(store):
+def test_a_race_with_the_real_module(store, request):
     """Nobody removes the tree, because the real module can overlook a removal (docs/internals/locks.md)."""
-    race([start_real_module(store), store.start(release=RELEASE), store.start()], removes=False, has_real_module=True)
+    race(
+        [start_real_module(store, request), store.start(release=RELEASE), store.start()],
+        removes=False,
+        has_real_module=True,
+    )
 
 
 @pytest.mark.integration
 @on_disk_and_s3
-def test_handoffs_to_and_from_the_real_module(store):
-    real, ours, other = start_real_module(store), store.start(release=RELEASE), store.start()
+def test_handoffs_to_and_from_the_real_module(store, request):
+    real, ours, other = start_real_module(store, request), store.start(release=RELEASE), store.start()
     for sender, receiver in ((real, ours), (ours, real)):
         adopted = receiver.adopt(hand_off(sender, sender.acquire(D, "tree")))
         assert other.try_acquire([F], "exact") is None
