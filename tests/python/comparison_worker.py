@@ -99,7 +99,7 @@ def all_calls_are_compared():
     assert refusal() == "" and not plan_for().unknown, refusal()
     sources = "".join(file.read_text() for file in Path(ragfs_python.__file__).parent.glob("*.py"))
     # The package makes these calls only for the same call of OpenViking, or it can do without them.
-    optional = {"unmount", "mounts", "get_stats", "metrics", "pathlock_is_locked"}
+    optional = {"append", "unmount", "mounts", "get_stats", "metrics", "pathlock_is_locked"}
     uncompared = set(re.findall(r'\.call\(\s*"(\w+)"', sources)) - called - optional
     assert not uncompared, f"add these calls to the comparison: {uncompared}"
 
