@@ -107,7 +107,12 @@ def test_loss_after_a_move_by_copying_and_removing(start):
 
 @pytest.mark.parametrize(
     "has_earlier_copies, cause",
-    [(False, "removal"), (True, "removal"), (True, "loss"), pytest.param(False, "loss", marks=pytest.mark.full)],
+    [
+        (False, "removal"),
+        pytest.param(True, "removal", marks=pytest.mark.full),
+        (True, "loss"),
+        pytest.param(False, "loss", marks=pytest.mark.full),
+    ],
 )
 def test_files_vanish_while_their_copies_are_in_flight(gated, gate, start, has_earlier_copies, cause):
     primary, backup = Directory(), gated

@@ -87,7 +87,7 @@ def test_local_directory(stack, tmp_path):
     "hosts, ignored",
     [
         pytest.param("one_host", "", id="one_host", marks=pytest.mark.full),
-        pytest.param("redis", "", id="redis"),
+        pytest.param("redis", "", id="redis", marks=pytest.mark.full),
         pytest.param("one_host", "if-", id="one_host_without_conditions", marks=pytest.mark.full),
         pytest.param("redis", "if-", id="redis_without_conditions", marks=pytest.mark.full),
     ],

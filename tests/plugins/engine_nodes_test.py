@@ -366,6 +366,7 @@ def test_workers_that_have_lost_their_metadata_are_reported(site):
     wait_for("the reason", lambda: all("part of each other's keys" in node.provider_problem() for node in nodes))
 
 
+@pytest.mark.full
 def test_files_of_the_wheel_find_both_engines(site, tmp_path):
     """The environment is not activated. tests/python/wheel_test.py installs the real wheel."""
     venv.create(environment := tmp_path / "venv", symlinks=True)

@@ -595,6 +595,7 @@ def check_that_other_writers_are_refused(site: Site, server: Server) -> None:
     assert "allows only one" in ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE, code=7).stderr
 
 
+@pytest.mark.full
 def test_a_server_with_locks_in_memory(tmp_path):
     with running_site(tmp_path, has_proxy=True) as site:
         server = site.server(S3, has_memory_locks=True)

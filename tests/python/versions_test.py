@@ -185,7 +185,7 @@ client.rm("/local/a/g")
     "change, check",
     [
         ("read_key", "client.stat('/local/a/f')['generation'] == 4"),
-        ("read_argument", "asyncio.run(client.read_async('/local/a/f', upper=True)) == b'ZERO'"),
+        full("read_argument", "asyncio.run(client.read_async('/local/a/f', upper=True)) == b'ZERO'"),
     ],
 )
 def test_any_change_of_reads_borrows_all_of_them(tmp_path, change, check):
@@ -225,7 +225,7 @@ def test_changed_reads_stop_if_only_we_have_the_key(tmp_path):
     "change, reason",
     [
         ("write_argument", "write(if_match)"),
-        ("mount_setting", "the setting compression of localfs"),
+        full("mount_setting", "the setting compression of localfs"),
         full("compressed_envelope", "the format of encrypted files"),
         full("object_format", "the format of snapshots"),
         full("file_method", "truncate"),

@@ -46,7 +46,7 @@ def test_on_a_disk(tmp_path, file):
     run_cases(file, tmp_path)
 
 
-@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", "comparison_cases.py"])
+@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", full("comparison_cases.py")])
 def test_on_s3(tmp_path, s3_root, file):
     run_cases(file, tmp_path, s3_root)
 
@@ -65,6 +65,7 @@ def test_with_an_old_duckdb(tmp_path):
     run_cases("duckdb_cases.py", tmp_path, packages="fsspec/old-duckdb")
 
 
+@pytest.mark.full
 def test_with_the_oldest_fsspec(tmp_path):
     run_cases("abstract_cases.py file_cases.py library_cases.py local_cases.py", tmp_path, oldest=True)
 
