@@ -206,7 +206,8 @@ def test_no_stale_read_and_no_lost_write(minio):
     assert total["hits"] / total["reads"] >= (0.6 if FULL else 0.45)
 
 
-@pytest.mark.parametrize("provider", ["mooncake", pytest.param("yuanrong", marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("provider", ["mooncake", "yuanrong"])
 def test_hosts_that_share_an_engine(minio, tmp_path, provider):
     seed, names = stress_seed(1), list(FAULTS) if FULL else ["kill and stop"]
     for number, name in enumerate(names):
