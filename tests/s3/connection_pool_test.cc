@@ -94,6 +94,16 @@ TEST_F(S3ConnectionPool, AMutationTakesOnlyARecentlyUsedConnection) {
   EXPECT_EQ(server.connections(), 2U);
 }
 
+TEST_F(S3ConnectionPool, ReadsBetweenTwoBurstsKeepTheirConnectionsInUse) {
+  call("PUT", 4);
+  for (int read = 0; read < 12; ++read) {
+    clock.advance_ms(ConnectionPool::kMaxIdleForMutationMs / 5);
+    call("GET");
+  }
+  call("PUT", 4);
+  EXPECT_EQ(server.connections(), 4U);
+}
+
 TEST_F(S3ConnectionPool, AShorterIdleTimeoutOfTheStoreIsRespectedForAWhile) {
   call("GET");
   clock.advance_ms(2'000);

@@ -48,6 +48,15 @@ struct ProcessConnections {
     return sum;
   }
 
+  // Returns the pool's oldest connection that was used at `oldest_ns` or later, and otherwise its newest one.
+  IdleList::iterator choose_idle(const ConnectionPool* pool, int64_t oldest_ns) {
+    auto chosen = std::ranges::find(idle, pool, &IdleConnection::pool);
+    for (auto next = chosen; next != idle.end(); ++next) {
+      if (next->pool == pool && next->since_ns >= oldest_ns) chosen = next;
+    }
+    return chosen;
+  }
+
   void move_idle_to(IdleList& closed, const auto& should_close) {
     for (auto next = idle.begin(); next != idle.end();) {
       const auto candidate = next++;
@@ -157,14 +166,15 @@ ConnectionPool::Loan ConnectionPool::Reservation::take(bool is_mutating) {
     all.move_idle_to(closed, [&](const IdleConnection& idle) {
       return idle.pool == pool_ && now_ns - idle.since_ns > kMaxIdleMs * kNsPerMs;
     });
-    if (const auto own = std::ranges::find(all.idle, pool_, &IdleConnection::pool); own != all.idle.end()) {
+    const int64_t oldest_ns = is_mutating ? now_ns + 1 : now_ns - pool_->max_idle_for_mutation_ns(now_ns);
+    if (const auto own = all.choose_idle(pool_, oldest_ns); own != all.idle.end()) {
       loan = {std::move(own->connection), now_ns - own->since_ns};
       all.idle.erase(own);
     } else if (!all.idle.empty() && all.sum_of_calls(&CallSlots::connections) + all.idle.size() > connection_budget()) {
       closed.splice(closed.end(), all.idle, std::prev(all.idle.end()));
     }
   }
-  // If this connection is unfit, the older ones are too. Each request closes only one, so that none has to close many.
+  // Each request closes at most one unfit connection, so that none has to close many.
   if (loan.connection && loan.connection->is_closed()) {
     pool_->on_closed_by_store(loan.idle_ns);
   } else if (loan.connection && (!is_mutating || loan.idle_ns <= pool_->max_idle_for_mutation_ns(now_ns))) {

@@ -10,7 +10,8 @@
 //
 // A store closes an idle connection at any time, and a request that races with that is lost. libcurl resends a lost
 // read, but the outcome of a lost mutation is unknown. A mutation therefore takes only a recently used connection.
-// Nothing is sent to keep a connection open.
+// Nothing is sent to keep a connection open. Instead, reads use the recently used connections in turn, so that the
+// store does not close those of one burst before the next burst needs them.
 // Thread-safety: a pool may be used from any thread. A reservation is used by one thread.
 #pragma once
 
@@ -62,7 +63,7 @@ class ConnectionPool {
     bool try_grow_to(size_t count);
     // Gives up the slots beyond `count`, but never the first one.
     void shrink_to(size_t count);
-    // Returns the most recently used connection that is fit for the request, or a new one. Needs an unused slot.
+    // Returns an idle connection that is fit for the request, or a new one. Needs an unused slot.
     Loan take(bool is_mutating);
     // Closes the connection unless it is reusable.
     void give_back(Loan loan);
