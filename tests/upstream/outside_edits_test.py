@@ -286,7 +286,7 @@ class Files:
         assert send(self._store, Request("DELETE", f"/tree/{ACCOUNT}/{self.name}/{name}", {}, {}))[0] == 204
 
 
-def test_the_checks_of_a_request_are_sent_together(server, store, proxy, monkeypatch):
+def test_the_checks_of_a_request_are_sent_together_up_to_each_missing_path(server, store, proxy, monkeypatch):
     def wait_for_the_others(request: Request) -> None:
         if files.name in request.path:
             with contextlib.suppress(threading.BrokenBarrierError):
@@ -296,18 +296,18 @@ def test_the_checks_of_a_request_are_sent_together(server, store, proxy, monkeyp
         """The request must end within two seconds."""
         together.reset()
         proxy.requests.clear()
-        assert script(server, *steps) == ["old", "old", "AGFSNotFoundError", "old"]
-        return not together.broken and sum(files.name in request.path for request in proxy.requests) == 4
+        assert script(server, *steps) == ["old", "old", "old", "AGFSNotFoundError", "old", "old"]
+        return not together.broken and sum(files.name in request.path for request in proxy.requests) == 6
 
-    files, together = Files(server, store, "a", "b"), threading.Barrier(4)
-    steps = [*map(files.read, ["a", "b", "missing", "b"]), ["call", "stat", files.path("absent")]]
+    files, together = Files(server, store, "a", "b", "c", "d"), threading.Barrier(3)
+    steps = [*map(files.read, ["a", "b", "b", "missing", "c", "d"]), ["call", "stat", files.path("absent")]]
     for _ in range(2):
         script(server, ["call", "ls", files.path()], *steps)
     (before,) = script(server, ["counters"])
     monkeypatch.setattr(proxy, "before_get", wait_for_the_others)
     assert wait_until(sends_each_once)
     (after,) = script(server, ["counters"])
-    assert all(after[name] >= before[name] + 3 for name in ("early_check", "early_check_used"))
+    assert all(after[name] >= before[name] + 4 for name in ("early_check", "early_check_used"))
 
 
 def test_a_request_reuses_its_check_until_it_has_a_reason_not_to(server, store):
@@ -335,7 +335,7 @@ def test_a_request_reuses_its_check_until_it_has_a_reason_not_to(server, store):
     assert [second_read(lambda files: [], flag) for flag in ("refresh", "bypass_cache")] == ["new", "new"]
 
 
-@pytest.mark.parametrize("way", ["write", "read outside a request"])
+@pytest.mark.parametrize("way", ["write", "read outside a request", "never read"])
 def test_a_removal_is_new_although_the_file_was_missing_before(server, store, way):
     files = Files(server, store, "file")
     assert script(server, files.read("flag")) == ["AGFSNotFoundError"]
@@ -343,6 +343,7 @@ def test_a_removal_is_new_although_the_file_was_missing_before(server, store, wa
         script(server, ["write", files.path("flag")])
     else:
         files.put("flag")
+    if way == "read outside a request":
         assert script(server, ["detached", False, [files.read("flag")]]) == [["new"]]
     steps = [files.read("file"), lambda: (files.put("file"), files.remove("flag")), files.read("flag")]
     first, flag, second = script(server, *steps, files.read("file"))
@@ -506,8 +507,7 @@ def test_a_request_sees_the_writes_before_it_and_before_those_that_it_has_seen(s
 
 @pytest.mark.parametrize("rule, violation", [("sent_after_begin", "stale"), ("drop_after_change", "reordered")])
 def test_the_history_fails_without_either_rule(server, history, seed, rule, violation):
-    if script(server, ["disable", rule]) != [True]:
-        pytest.skip("this build has no test hooks")
+    assert script(server, ["disable", rule]) == [True], "this test needs a build with test hooks, such as debug"
     try:
         counts = history.run(seed, lambda counts: counts[violation] >= 3)
     finally:

@@ -80,8 +80,8 @@ void EarlyChecker::add_cached_versions(const Context& ctx, PathView first, const
   }
 }
 
-void EarlyChecker::after_call(ClientRequest& request, PathView path, CheckedCall::Kind kind) {
-  if (request.plan().after_call(as_mount_of(request), {.path = Path(path), .kind = kind})) {
+void EarlyChecker::after_call(ClientRequest& request, const CheckedCall& call, bool is_missing) {
+  if (request.plan().after_call(as_mount_of(request), call, is_missing)) {
     mount_.counters().add(CacheCounter::early_check_used);
   }
 }
@@ -92,7 +92,7 @@ void EarlyChecker::on_file(PathView path, const FileMeta& meta, bool is_checked)
   request->on_result(results_.add_file(path, meta));
   // An early check of a large file could transfer much that the request does not want.
   const bool is_small = meta.size <= mount_.policy().config().max_file_size_bytes;
-  if (is_checked && is_small) after_call(*request, path, CheckedCall::Kind::read);
+  if (is_checked && is_small) after_call(*request, {.path = Path(path)}, /*is_missing=*/false);
 }
 
 void EarlyChecker::on_stat(PathView path, const FileInfo& info) {
@@ -102,8 +102,10 @@ void EarlyChecker::on_stat(PathView path, const FileInfo& info) {
 void EarlyChecker::on_error(PathView path, ErrorCode code, CheckedCall::Kind kind, bool is_checked) {
   ClientRequest* const request = active_request();
   if (request == nullptr) return;
-  request->on_result(results_.add_error(path, code));
-  if (is_checked && code == ErrorCode::not_found) after_call(*request, path, kind);
+  request->on_result(results_.add_error(path));
+  if (is_checked && code == ErrorCode::not_found) {
+    after_call(*request, {.path = Path(path), .kind = kind}, /*is_missing=*/true);
+  }
 }
 
 void EarlyChecker::on_listing(PathView path, std::span<const FileInfo> entries) {
@@ -149,17 +151,16 @@ void EarlyChecker::send(EarlyCheck& check) {
   LookupResult lookup = is_stat ? LookupResult() : reader_.lookup(target, ObjectKind::file, ctx.deadline);
   // With `content_revalidate_ms`, an earlier check may still last.
   if (lookup.hit ? checks_.is_checked(target, *lookup.hit) : checks_.is_checked_missing(target)) return;
-  if (lookup.hit || lookup.unconfirmed) on_cached_file(path);
   check.was_sent.store(true);
   mount_.counters().add(CacheCounter::early_check);
   if (is_stat) {
     const Result<FileInfo> info = checks_.stat(ctx, target);
-    (void)(info ? results_.add_stat(path, *info) : results_.add_error(path, info.error().code));
+    (void)(info ? results_.add_stat(path, *info) : results_.add_error(path));
     return;
   }
   const Result<ContentChecker::Checked> read =
       checks_.read(ctx, target, {}, lookup.hit ? std::move(lookup.hit) : std::move(lookup.unconfirmed));
-  (void)(read ? results_.add_file(path, read->content.meta) : results_.add_error(path, read.error().code));
+  (void)(read ? results_.add_file(path, read->content.meta) : results_.add_error(path));
 }
 
 }  // namespace ragfs

@@ -34,9 +34,6 @@ class EarlyChecker {
   bool await(const Context& ctx, PathView path, CheckedCall::Kind kind);
   // Call this before a call sends a check of its own. It may wait for the provider.
   void before_check(const Context& ctx, PathView path, CheckedCall::Kind kind);
-  // Call this before the check of a cached file, also without a request. The entry may come from a write, or from a
-  // read whose result no request has recorded.
-  void on_cached_file(PathView path) { results_.forget_absence(path); }
 
   // `is_checked` says whether the call needs a check, so that the next requests should send it early.
   void on_file(PathView path, const FileMeta& meta, bool is_checked);
@@ -60,7 +57,7 @@ class EarlyChecker {
   ReadPlan::Mount as_mount_of(const ClientRequest& request) {
     return {.id = id_, .patterns = &patterns_, .label_hash = request.label_hash()};
   }
-  void after_call(ClientRequest& request, PathView path, CheckedCall::Kind kind);
+  void after_call(ClientRequest& request, const CheckedCall& call, bool is_missing);
   void add_cached_versions(const Context& ctx, PathView first, const ReadPlan::Checks& checks);
   std::shared_ptr<EarlyCheck> next_check();
   void run();

@@ -35,8 +35,9 @@ int64_t KnownResults::add_stat(PathView path, const FileInfo& info) {
   return add(path, /*is_listing=*/false, result_fingerprint(info));
 }
 
-int64_t KnownResults::add_error(PathView path, ErrorCode code) {
-  return add(path, /*is_listing=*/false, static_cast<uint64_t>(code));
+int64_t KnownResults::add_error(PathView path) {
+  (void)add(path, /*is_listing=*/false, /*fingerprint=*/0);  // so that the next file or directory there is new too
+  return Clock::system().monotonic_ns();
 }
 
 int64_t KnownResults::add_listing(PathView path, std::span<const FileInfo> entries) {
@@ -47,14 +48,6 @@ int64_t KnownResults::add_listing(PathView path, std::span<const FileInfo> entri
 
 int64_t KnownResults::add_listing_error(PathView path, ErrorCode code) {
   return add(path, /*is_listing=*/true, static_cast<uint64_t>(code));
-}
-
-void KnownResults::forget_absence(PathView path) {
-  const uint64_t key = hash64(path.text(), seed_);
-  const MutexLock lock(mutex_);
-  if (slots_.empty()) return;
-  Slot& slot = slots_[key % kKnownResultSlots];
-  if (slot.key == key && slot.fingerprint == static_cast<uint64_t>(ErrorCode::not_found)) slot = {};
 }
 
 int64_t KnownResults::add(PathView path, bool is_listing, uint64_t fingerprint) {

@@ -23,11 +23,11 @@ class KnownResults {
   // read and a stat of the same file have the same result.
   int64_t add_file(PathView path, const FileMeta& meta);
   int64_t add_stat(PathView path, const FileInfo& info);
-  int64_t add_error(PathView path, ErrorCode code);
   int64_t add_listing(PathView path, std::span<const FileInfo> entries);
   int64_t add_listing_error(PathView path, ErrorCode code);
-  // Call this if the file has existed. All absences of a path look alike, so the next one would otherwise seem old.
-  void forget_absence(PathView path);
+  // Records that a read or a stat has failed. That result is always new, because all absences of a path look alike: the
+  // file may have been created and removed since the last one.
+  int64_t add_error(PathView path);
 
  private:
   struct Slot {

@@ -159,7 +159,6 @@ Result<FileContent> ReadPath::read_checked(const Context& ctx, const CachePath& 
     mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::negative_hit);
     return fail_at(ErrorCode::not_found, target.path);
   }
-  if (entry) early_.on_cached_file(target.path);
   early_.before_check(ctx, target.path, CheckedCall::Kind::read);
   Result<ContentChecker::Checked> checked = checks_.read(ctx, target, range, std::move(entry));
   if (checked && checked->is_cached) {

@@ -21,29 +21,34 @@ ReadPatterns::Prediction ReadPatterns::begin(uint64_t key) {
   if (found == patterns_.end()) return {.visit = {.key = key}, .followers = {}};
   Pattern& pattern = found->second;
   pattern.last_use = ++uses_;
-  Prediction prediction{.visit = {.key = key, .number = ++pattern.newest_visit}, .followers = {}};
+  Prediction prediction{.visit = {.key = key, .number = ++pattern.newest_visit},
+                        .is_first_missing = pattern.is_first_missing,
+                        .followers = {}};
   for (Follower& follower : pattern.followers) {
     if (std::popcount(follower.readers) >= kMinFollowerReaders && prediction.followers.size() < kMaxFollowers) {
-      prediction.followers.push_back(follower.call);
+      prediction.followers.push_back(follower.step);
     }
     follower.readers = (follower.readers << 1U) & ((1U << kRememberedVisits) - 1);
   }
   std::erase_if(pattern.followers, [](const Follower& follower) { return follower.readers == 0; });
+  std::ranges::sort(prediction.followers, {}, &Step::position);
   return prediction;
 }
 
-void ReadPatterns::add_follower(const Visit& visit, const CheckedCall& call) {
-  if (call.path.text().size() > kMaxFollowerPathBytes) return;
+void ReadPatterns::add_follower(const Visit& visit, const Step& step, bool is_first_missing) {
+  if (step.call.path.text().size() > kMaxFollowerPathBytes) return;
   const MutexLock lock(mutex_);
   Pattern& pattern = find_or_add(visit);
   const uint64_t later_visits = pattern.newest_visit - visit.number;  // wraps around if the pattern was replaced
   if (later_visits >= kRememberedVisits) return;
   const unsigned reader = 1U << later_visits;
-  const auto known = std::ranges::find(pattern.followers, call, &Follower::call);
+  pattern.is_first_missing = is_first_missing;
+  const auto known =
+      std::ranges::find_if(pattern.followers, [&](const Follower& other) { return other.step.call == step.call; });
   if (known != pattern.followers.end()) {
-    known->readers |= reader;
+    *known = {.step = step, .readers = known->readers | reader};
   } else if (pattern.followers.size() < kMaxPatternPaths) {
-    pattern.followers.push_back({.call = call, .readers = reader});
+    pattern.followers.push_back({.step = step, .readers = reader});
   }
 }
 

@@ -34,23 +34,31 @@ class ReadPatterns {
     uint64_t key = 0;
     uint64_t number = 0;
   };
+  // A call, as the last request that made it has found it.
+  struct Step {
+    CheckedCall call;
+    size_t position = 0;  // among the calls of that request
+    bool is_missing = false;
+  };
   struct Prediction {
     Visit visit;
-    std::vector<CheckedCall> followers;
+    bool is_first_missing = false;
+    std::vector<Step> followers;  // by position
   };
 
   // Call this once for each request.
   Prediction begin(uint64_t key);
-  void add_follower(const Visit& visit, const CheckedCall& call);
+  void add_follower(const Visit& visit, const Step& step, bool is_first_missing);
 
  private:
   struct Follower {
-    CheckedCall call;
+    Step step;
     unsigned readers = 0;  // bit n: the n-th request before the pattern's newest one has made this call
   };
   struct Pattern {
     uint64_t newest_visit = 0;
     uint64_t last_use = 0;
+    bool is_first_missing = false;
     std::vector<Follower> followers;
   };
 

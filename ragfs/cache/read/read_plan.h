@@ -48,7 +48,8 @@ class ReadPlan {
   };
 
   // Call this before `call` asks the backend itself. Returns the checks to send with it, which are those of the
-  // expected calls. They are repeated only if a result since `sent_ns()` has `outdated` them.
+  // expected calls up to the first missing path, whose absence would outdate the checks of all later calls. Checks are
+  // repeated only if a result since `sent_ns()` has `outdated` them.
   Checks before_check(const Mount& mount, const CheckedCall& call, bool outdated, Deadline useless_after);
   // Call this before the checks are sent.
   void on_sending() { sent_ns_.store(Clock::system().monotonic_ns()); }
@@ -56,7 +57,7 @@ class ReadPlan {
   // Returns the early check for `call` that no call has used yet, or nullptr.
   std::shared_ptr<EarlyCheck> find(uint64_t mount_id, PathView path, CheckedCall::Kind kind) const;
   // Records a call that has its result. Returns true if it is the first to use an early check.
-  bool after_call(const Mount& mount, const CheckedCall& call);
+  bool after_call(const Mount& mount, const CheckedCall& call, bool is_missing);
 
  private:
   // Begins the plan if `call` is the request's first. Returns false if the plan belongs to another mount.
@@ -69,7 +70,9 @@ class ReadPlan {
   ReadPatterns::Prediction prediction_ RAGFS_GUARDED_BY(mutex_);
   std::vector<CheckedCall> made_ RAGFS_GUARDED_BY(mutex_);  // the first call and its followers
   Checks unused_ RAGFS_GUARDED_BY(mutex_);
-  int batches_ RAGFS_GUARDED_BY(mutex_) = 0;
+  bool is_first_missing_ RAGFS_GUARDED_BY(mutex_) = false;
+  bool has_asked_ RAGFS_GUARDED_BY(mutex_) = false;  // a call has asked the backend itself
+  int repetitions_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace ragfs
