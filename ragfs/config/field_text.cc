@@ -153,8 +153,14 @@ Config without_secrets(Config config) {
 }
 
 std::string config_as_yaml(const Config& config) {
+  std::set<std::string> omitted = inapplicable_keys(config);
+  // Only a mount in S3 or a database checks its content. For any other mount, the key would suggest that it does.
+  for (size_t i = 0; i < config.mounts.size(); ++i) {
+    if (config.mounts[i].supports_exclusive()) continue;
+    omitted.insert(fmt::format("storage.agfs.mounts[{}].content_revalidate_ms", i));
+  }
   std::string out;
-  append_yaml(config_section(), &config, "", inapplicable_keys(config), 0, false, out);
+  append_yaml(config_section(), &config, "", omitted, 0, false, out);
   return out;
 }
 

@@ -74,6 +74,15 @@ class CacheMerger {
   const CacheConfig& openviking_;
 };
 
+// Gives the mount of an ov.conf the values of the section `python`, as the module does when OpenViking mounts it.
+void apply_to_mount(const PythonConfig& python, MountConfig& mount) {
+  // With OpenViking's own cache, the default of `content_revalidate_ms` follows `revalidate_ms`.
+  if (mount.content_revalidate_ms == mount.revalidate_ms) mount.content_revalidate_ms = python.revalidate_ms;
+  mount.revalidate_ms = python.revalidate_ms;
+  if (python.content_revalidate_ms) mount.content_revalidate_ms = *python.content_revalidate_ms;
+  if (python.exclusive && mount.supports_exclusive()) mount.exclusive = python.exclusive;
+}
+
 }  // namespace
 
 Result<Config> load_overlay(const std::string& file, const CacheConfig& openviking) {
@@ -99,6 +108,7 @@ Result<Config> with_module_settings(Config ov_conf) {
       file->cache.redis = ov_conf.cache.redis;
     ov_conf.cache = std::move(file->cache);
     ov_conf.python = std::move(file->python);
+    for (MountConfig& mount : ov_conf.mounts) apply_to_mount(ov_conf.python, mount);
     if (!file->log.file.empty() || file->places.contains("log.level")) ov_conf.log.level = file->log.level;
     file->log.level = ov_conf.log.level;
     ov_conf.log = std::move(file->log);

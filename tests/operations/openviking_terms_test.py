@@ -1,12 +1,14 @@
 """The command finds ov.conf, accepts viking:// paths, and shows the settings of OpenViking's server."""
 
 import json
+import re
 
 import pytest
 
 from harness.command import USAGE, ragfs, ragfs_json, succeeds
 from harness.config import agfs_config, local_mount, write_config
 from harness.module_process import ModuleProcess
+from harness.openviking_server import s3_storage
 from harness.roots import make_tree, read_tree
 from harness.server import Server
 from harness.support import ROOT
@@ -159,6 +161,27 @@ def test_config_show_has_the_settings_of_the_server(ov_conf, tmp_path, monkeypat
         difference = f"runs with storage.agfs.cache.embedded.dram_bytes: {96 << 20}\n"
         assert "dram_bytes" not in ragfs("config", "show").stderr
         assert difference in ragfs("config", "show", env={"RAGFS_CONFIG": None}).stderr
+
+
+@pytest.mark.parametrize(
+    ("backend", "cachefs", "python", "expected"),
+    [
+        ("s3", "local", {}, ["0"]),
+        ("s3", "local", {"content_revalidate_ms": 5000}, ["5000", "5000"]),
+        ("s3", "local", {"exclusive": True}, []),
+        ("s3", "cache", {}, ["9000"]),
+        ("s3", "cache", {"content_revalidate_ms": 0}, ["0", "0"]),
+        ("local", "local", {"content_revalidate_ms": 5000}, ["5000"]),
+    ],
+)
+def test_config_show_gives_the_mount_the_values_of_the_module(ov_conf, tmp_path, backend, cachefs, python, expected):
+    agfs = s3_storage("http://127.0.0.1:1", "key", "secret")["agfs"] if backend == "s3" else {}
+    cache = {"cache": {"provider": "memory"}} if cachefs == "cache" else {}
+    write_ov_conf(ov_conf, tmp_path / "ours", agfs=agfs | {"cachefs": {"backend": cachefs}}, **cache)
+    module_file = write_config(tmp_path / "module.yaml", {"python": {"revalidate_ms": 9000, **python}})
+    shown = succeeds("config", "show", env={"RAGFS_CONFIG": str(module_file)})
+    assert re.findall(r" content_revalidate_ms: (\d+)", shown) == expected
+    assert re.findall(r" revalidate_ms: (\d+)", shown) == ["9000", "9000"]
 
 
 def test_the_modules_file_inherits_the_redis_of_the_queues(ov_conf, tmp_path, redis):
