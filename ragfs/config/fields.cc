@@ -73,8 +73,9 @@ const Section& mount_fields() {
               .range(1, kDayMs, "ms"),
           field("content_revalidate_ms", &MountConfig::content_revalidate_ms)
               .help("s3fs and sqlfs: how long a file's cached content may be served without asking the storage, up to "
-                    "`revalidate_ms`. With 0, each read returns the present content and costs one request. It does not "
-                    "apply to listed abstracts, `grep`, or an `exclusive` mount.")
+                    "`revalidate_ms`. With 0, each read checks the content with one request, but the reads of one "
+                    "OpenViking request share their checks. It does not apply to listed abstracts, `grep`, or an "
+                    "`exclusive` mount.")
               .range(0, kDayMs, "ms"),
           field("exclusive", &MountConfig::exclusive)
               .help("s3fs and sqlfs: no other program writes this storage. Cached objects older than `revalidate_ms` "
