@@ -117,6 +117,9 @@ def test_stats_counts_the_real_requests_and_the_saved_reads(program, proxy, capf
         assert mount["requests"] == sum(kind["requests"] for kind in mount["kinds"].values())
         assert wait_until(lambda: mount["requests"] <= len(proxy.requests))
         assert mount["sent_bytes"] >= 1000 and stats["saved"]["bytes"] >= 90 * 1000 and stats["saved"]["reads"] > 1
+        assert re.fullmatch(rf"tree/p at (http://)?127.0.0.1:{proxy.port}", mount["bucket"])
+        path = "/" if program == "serve" else "/local"
+        assert f"\nbucket      {mount['bucket']}, mounted at {path}\ns3 " in succeeds(*S3_TREE, "stats")
 
 
 def test_savings_missing_files_and_the_version():

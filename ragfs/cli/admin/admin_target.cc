@@ -73,7 +73,8 @@ AdminTarget connect_target(const RunningProcess& process, PathMapping paths, Dea
   AdminTarget target{.paths = std::move(paths),
                      .pid = process.record.pid,
                      .program = process.record.program,
-                     .socket_path = process.socket_path};
+                     .socket_path = process.socket_path,
+                     .mounts = process.record.mounts};
   Result<Json> status = request_status(process, deadline);
   if (!status) {
     target.call = [status](std::string_view, const Json&, Deadline) { return status; };
@@ -99,14 +100,14 @@ Result<std::vector<AdminTarget>> server_target([[maybe_unused]] Session& session
   return fail(ErrorCode::not_supported, feature::kServer.missing_message());
 }
 
+}  // namespace
+
 // Adds an S3 endpoint that came from the process's environment. It may be all that differs from the selected tree.
 std::string describe_storage(const RecordedMount& mount) {
   if (!mount.identity.starts_with("s3:") || mount.detail.contains(" at ")) return mount.detail;
   const std::string endpoint = mount.identity.substr(3, mount.identity.find('|') - 3);
   return endpoint.empty() ? mount.detail : fmt::format("{} at {}", mount.detail, endpoint);
 }
-
-}  // namespace
 
 std::string AdminTarget::label() const { return fmt::format("process {} ({})", pid, escape_for_terminal(program)); }
 

@@ -27,6 +27,7 @@ struct AdminTarget {
   int64_t pid = 0;
   std::string program;
   std::string socket_path;
+  std::vector<RecordedMount> mounts;
   bool lacks_cache = false;  // it has no cache, or its provider could not be started
 
   bool is_local_process() const { return pid != 0; }
@@ -40,6 +41,9 @@ struct AdminTarget {
 
 // Returns a target that calls `admin`, which must outlive it, in this process.
 AdminTarget target_in_this_process(const Admin& admin);
+
+// Returns the storage of `mount` in words, such as "BUCKET/PREFIX at ENDPOINT".
+std::string describe_storage(const RecordedMount& mount);
 
 // Returns a line for each tree that `processes` serve, for a hint. Each line starts with a line break.
 std::string describe_served_trees(const std::vector<ProcessRecord>& processes);

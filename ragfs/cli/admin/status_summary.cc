@@ -156,6 +156,10 @@ void print_savings(Console& console, const Json& summary) {
 void print_s3(Console& console, const Json& mounts) {
   for (const auto& entry : mounts.items()) {
     const Json& mount = entry.value();
+    if (mount.contains("bucket")) {
+      console.line(
+          fmt::format("bucket      {}, mounted at {}", name_in(console, mount, "bucket"), console.name(entry.key())));
+    }
     console.line(fmt::format("s3          {} for {}, {} failed; {} received, {} sent",
                              format_quantity(figure_in(mount, "requests"), "request", "requests"),
                              console.name(entry.key()), format_count(figure_in(mount, "errors")),

@@ -85,6 +85,15 @@ class StatusWatcher {
   bool header_is_current_ = false;
 };
 
+// Adds the member "bucket" to each mount in S3, because the mount's path can mislead: OpenViking mounts every storage
+// at /local. Only a local process reveals its buckets.
+void add_buckets(const AdminTarget& target, Json& summary) {
+  if (!summary.contains("s3")) return;
+  for (const RecordedMount& mount : target.mounts) {
+    if (summary["s3"].contains(mount.path)) summary["s3"][mount.path]["bucket"] = describe_storage(mount);
+  }
+}
+
 ExitCode watch_status(Session& session, int64_t interval_ms) {
   if (session.in_shell()) {
     return session.console().report("stats", ErrorCode::invalid_argument,
@@ -111,6 +120,7 @@ ExitCode run_stats(Session& session, const StatsOptions& options) {
     refresh_health(target, deadline);
     RAGFS_ASSIGN_OR_RETURN(const Json status, target.call("status", arguments, deadline));
     Json summary = summarize_status(Json(), status);
+    add_buckets(target, summary);
     if (status.contains("fuse")) summary["fuse"] = status.at("fuse");
     return summary;
   };
