@@ -126,6 +126,40 @@ class S3LeadingSlash(S3Keys):
     settings = {"prefix": "/slash"}
 
 
+class S3PlainKeys(S3Keys):
+    """A mount of an s3:// URL leaves its new keys unescaped. One directory also has an escaped key."""
+
+    settings = {"prefix": "plain"}
+    escaped = {"C++": None, "C++/older#1.md": b"escaped"}
+    plain = {"C++/newer#2.md": b"plain", "hour=12%3A00": None, "hour=12%3A00/潮汐 ?#%+@.csv": b"1,2\n", "a@b": None}
+    files = TREE | escaped | plain
+
+    def through_url(self, site: Site, *arguments) -> None:
+        variables = {"ENDPOINT_URL": site.server.url, "ACCESS_KEY_ID": KEY, "SECRET_ACCESS_KEY": SECRET}
+        env = {f"AWS_{name}": value for name, value in variables.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
+        ragfs("--root", "s3://tree/plain", *arguments, env=env, program=site.program)
+
+    def write(self, site: Site) -> None:
+        site.store(self.agfs(site), self.escaped)
+        self.through_url(site, "import", plant(site.new_folder(), TREE | self.plain), "/")
+
+    def check(self, site: Site) -> None:
+        def keys() -> set[str]:
+            return {key.removeprefix("plain/") for key in site.server.objects() if ".ragfs-s3-" not in key}
+
+        stored, exported = keys(), site.new_folder()
+        assert {"C!2B!2B/older!231.md", "C++/newer#2.md", "hour=12%3A00/潮汐 ?#%+@.csv", "a@b/"} <= stored
+        self.through_url(site, "export", "/", exported)
+        assert files_below(exported) == self.files
+        super().check(site)
+        # Each kind of mount replaces a file under the key that the other kind has given it.
+        self.through_url(site, "write", "/C++/older#1.md", "by URL")
+        site.ragfs(self.agfs(site), "write", "/local/C++/newer#2.md", "configured")
+        assert keys() == stored | LATER.keys()
+        replaced = {"C++/older#1.md": b"by URL", "C++/newer#2.md": b"configured"}
+        assert site.read(self.agfs(site)) == self.files | LATER | replaced
+
+
 class S3Placeholders(S3Keys):
     """On a store that cannot hold directory markers, a hidden file keeps each directory."""
 
@@ -547,6 +581,7 @@ KINDS = {
     "s3_keys": S3Keys(),
     "s3_other_settings": S3OtherSettings(),
     "s3_leading_slash": S3LeadingSlash(),
+    "s3_plain_keys": S3PlainKeys(),
     "s3_placeholders": S3Placeholders(),
     "s3_interrupted_moves": S3InterruptedMoves(),
     "sqlite_queue": SqliteQueue(),
