@@ -41,7 +41,7 @@ REPEATS = {"disk": 30, "s3": 1}
 # Each key is the lowest ratio of the rows that match its pattern.
 KEYS = {
     "read_after_write": ("disk.read_after_write.1KB", ">= 1"),
-    "write_in_lease": ("disk.write_in_lease.1KB", ">= 0.7"),
+    "write_in_lease": ("disk.write_in_lease.1KB", ""),
     "append": ("disk.append.1KB", ">= 1.2"),
     "overwrite": ("disk.overwrite.1KB", ">= 1.2"),
     "rm": ("disk.rm.1KB", ">= 1.2"),

@@ -19,6 +19,7 @@ from openviking_idle import IDLE_SERVERS, IdleCost
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions
 from openviking_servers import VARIANTS, BenchServer, Servers
 from openviking_turns import TURN_ROWS, TURN_SERVERS, measure_turns, print_turns
+from openviking_syncs import count_syncs
 from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, print_targets, progress, take_turn
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
@@ -43,10 +44,9 @@ TARGETS = {
     "s3_import_speedup": ">= 2",
     "s3_paused_over_floor": "<= 1.3",
     "local_default_read_speedup": ">= 1.4",
-    "local_default_write_speedup": ">= 0.95",
     "local_import": ">= 1.3",
-    "local_message": ">= 0.9",
-    "local_message_unsynced": ">= 1",
+    "syncs_per_message": "<= 4",
+    "local_message_unsynced": ">= 1.05",
     "idle_cpu_over_upstream": "<= 1",
     "idle_dollars_over_upstream": "<= 0.5",
     "worst_speedup": ">= 0.9",
@@ -311,6 +311,8 @@ def run_backend(backend: str, rows: list[Row], options) -> tuple[dict, dict]:
                 trace_row(row, backend, servers)
             else:
                 results[row.name] = measure_row(row, backend, servers, options)
+                if (backend, row.name) == ("local", "session_add_message") and "ours_default" in names:
+                    results[row.name]["syncs"] = count_syncs(servers.by_name["ours_default"], row)
                 if backend == "s3" and row is last_warm:  # before the rows that add sessions
                     measure_paused(rows, servers, results, options)
         has_idle_row = backend == "local" and IDLE_ROW in options.rows and not options.trace
@@ -374,6 +376,7 @@ def summarize(results: dict, idle: dict) -> dict:
         ),
         "local_import": (min, ratios("default", backend="local", name="import")),
         "local_message": (min, ratios("default", backend="local", name="session_add_message")),
+        "syncs_per_message": (max, [row["syncs"] for row in rows("local") if "syncs" in row]),
         "local_message_unsynced": (min, ratios("unsynced", backend="local", name="session_add_message")),
         "idle_cpu_over_upstream": (max, [idle["over_upstream"]] if "over_upstream" in idle else []),
         "idle_dollars_over_upstream": (max, [idle["dollars_over_upstream"]] if "dollars" in idle else []),

@@ -1,15 +1,20 @@
 """Runs the unchanged openviking-server. On SIGUSR1, it executes the command in the file `command` and deletes the file.
 
 The commands are those that OpenViking's API lacks: "load" fills a memfs mount, "copy_session" creates many sessions
-quickly, "save_counters" stores the cache's counters, and "trace" logs the module's calls.
+quickly, "save_counters" stores the cache's counters, "trace" logs the module's calls, and "allow_strace" lets the
+benchmark attach strace.
 """
 
+import ctypes
 import json
+import os
 import runpy
 import signal
 import sys
 import time
 from pathlib import Path
+
+PR_SET_PTRACER = 0x59616D61
 
 
 def load(client, folder: str, target: str) -> None:
@@ -73,11 +78,16 @@ def trace(client, log_file: str) -> None:
             setattr(type(client), name, traced(name, getattr(type(client), name)))
 
 
+def allow_strace(_client) -> None:
+    """With Yama, a normal user's strace needs this permission. Without Yama, the call fails and is not needed."""
+    ctypes.CDLL(None).prctl(PR_SET_PTRACER, ctypes.c_ulong(os.getppid()))
+
+
 def execute(*_signal) -> None:
     from openviking.storage.viking_fs import get_viking_fs
 
     name, *arguments = json.loads(Path("command").read_text())
-    commands = {"load": load, "copy_session": copy_session, "save_counters": save_counters, "trace": trace}
+    commands = {command.__name__: command for command in (load, copy_session, save_counters, trace, allow_strace)}
     commands[name](get_viking_fs().agfs, *arguments)
     Path("command").unlink()
 

@@ -91,6 +91,9 @@ class BenchServer(Server):
         if self.proxy:
             self.proxy.is_delaying = lambda: True
 
+    def pid(self) -> int:
+        return self.process.pid
+
     def connections(self) -> int:
         """The number of connections that the server has opened to S3."""
         return self.proxy.connections if self.proxy else 0
