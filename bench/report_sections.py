@@ -45,7 +45,8 @@ AGENT_SET_UPS = [
 ]
 OPENVIKING_ROWS = [
     Row("defaults: local speed-up, geometric mean of the warm rows", "local_default_read_speedup"),
-    Row("defaults with `durability: none`: local speed-up of a message", "local_message_unsynced"),
+    Row("defaults: syncs of a message on a disk; target ≤ 4", "syncs_per_message"),
+    Row("defaults with `durability: none`: local speed-up of a message; target ≥ 1.05", "local_message_unsynced"),
     Row("defaults: CPU time of an idle server / upstream's", "idle_cpu_over_upstream"),
     Row("defaults: price of the S3 requests of an idle server / upstream's", "idle_dollars_over_upstream"),
     Row("with `content_revalidate_ms: 60000`: warm requests that wait for S3", "s3_warm_waits"),
@@ -740,6 +741,15 @@ def durability(result: dict) -> list[str]:
 def snapshots(result: dict) -> list[str]:
     return [
         "A commit follows the change of one file, and a restore writes all files. Only our module syncs them.",
+        measured(
+            result,
+            Row("S3 requests of a restore / upstream's; target ≤ 1.3", "restore_requests"),
+            Row("bytes that a commit reads / upstream's; target ≤ 2", "commit_bytes_read"),
+            Row("the same with a symlink; target ≤ 2", "symlink_commit_bytes_read"),
+            Row("CPU time of a commit / upstream's, worst tree; target ≤ 1.5", "commit_cpu"),
+            Row("CPU time of a restore / upstream's, worst tree; target ≤ 1.5", "restore_cpu"),
+            Row("peak memory / upstream's, worst tree; target ≤ 1.5", "peak_memory"),
+        ),
         table(
             ["tree and cost", "ours", "upstream", "ours / upstream"],
             ([f"`{name}`", row["ours"], row["upstream"], row["ratio"]] for name, row in result["rows"].items()),

@@ -1,9 +1,13 @@
 """bench/RESULTS.md is generated from bench/results.json."""
 
 import json
+import time
+from types import SimpleNamespace
 
 import pytest
 
+import bench_openviking
+import openviking_turns
 import report
 import report_baselines
 import report_sections
@@ -72,6 +76,33 @@ def test_agents_are_compared_with_the_fastest_peer_round_by_round():
     rounds = {"ours": [10, 20, 90], "slow": [1, 1, 1], "fast": [20, 10, 30]}
     rows = {name: {"turns_per_s": sorted(rates)[1], "rounds": rates} for name, rates in rounds.items()}
     assert agents_speed({"load": {"16": rows}}, "ours", "slow", "fast") == Speed(2, [1.25, 2.5], 3)
+
+
+@pytest.fixture
+def turns(monkeypatch) -> dict:
+    """The table "turns" of `bench/run openviking`, made by its own code. Only the servers and the clock are fakes."""
+    clock = SimpleNamespace(now_s=0)
+    monkeypatch.setattr(time, "perf_counter", lambda: clock.now_s)
+    monkeypatch.setattr(openviking_turns, "BACKGROUND_S", 0)
+    server = SimpleNamespace(requests=[], cpu_s=time.perf_counter, connections=lambda: 0)
+    times_s = {"upstream_default": 8, "ours_checked": 2, "upstream": 4, "redis": 3, "ours": 1}
+    rows = {}
+    for factor, row in enumerate(report_sections.TURN_REQUESTS, 1):
+        measurement = openviking_turns.Measurement()
+        for name in openviking_turns.TURN_SERVERS * 2:
+            measurement.add(name, server, lambda: setattr(clock, "now_s", clock.now_s + factor * times_s[name]))
+        rows[row] = measurement.result()
+    return json.loads(json.dumps(rows))
+
+
+def test_the_page_shows_the_turns_and_the_syncs_of_a_message(turns):
+    result = json.loads(report.RESULTS.read_text())["benchmarks"]["openviking"]["result"]
+    result["rows"]["local"]["session_add_message"]["syncs"] = 5
+    result |= {"turns": turns} | openviking_turns.headline(turns) | bench_openviking.summarize(result["rows"], {})
+    page = "\n".join(report_sections.openviking(result))
+    assert "| recall after a 30 s pause | 16,000 | 4,000 | 4.00 | 0.250 | 4.00 | 3.00 |" in page
+    assert "| speed-up of a batch after the pause; target ≥ 10 | 4.00 |" in page
+    assert "| defaults: syncs of a message on a disk; target ≤ 4 | 5 |" in page
 
 
 def test_the_table_of_baselines_shows_the_best_upstream_of_each_row():
