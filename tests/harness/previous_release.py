@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.8.0"
-COMMIT = "d87f30040ec596e782c2300df758be90598fb9a6"
+VERSION = "0.9.0"
+COMMIT = "99692907d716cdf6f18f0ffe1a8a5fc95951d221"
 
 
 def build_previous_release() -> Path:
@@ -49,7 +49,10 @@ def build_release(version: str, commit: str) -> Path:
             cwd=source,
             timeout=None,
         )
-        shutil.copy(next(source.glob("build/python/ragfs_python*.so")), folder)
+        if (package := source / "build/python/ragfs_python").is_dir():
+            shutil.copytree(package, folder / package.name, dirs_exist_ok=True)
+        else:  # before 0.9.0, the module was a single file
+            shutil.copy(next(source.glob("build/python/ragfs_python*.so")), folder)
         (source / "build/ragfs").rename(program)
         shutil.rmtree(source)
     return program
