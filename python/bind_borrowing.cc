@@ -1,21 +1,21 @@
 #include "python/bind_borrowing.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 
+#include <exception>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "openviking/client/borrowed_lock_scope.h"
 #include "openviking/client/path_resolver.h"
 #include "python/lock_deadline.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/fs/agent_context.h"
-#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/locks/automatic_locks.h"
 
 namespace ragfs::python {
 namespace {
@@ -63,50 +63,50 @@ bool stays_inside(const std::string& local_dir, const std::string& path) {
   return opened || opened.error().code == ErrorCode::not_found;
 }
 
-// Returns whether a move of `path` must lock a subtree. Raises the error of stat(), so that the lock of a missing
-// source creates no directories.
-bool moves_tree(const BoundClient& self, const Context& context, std::string_view path) {
-  return value_or_throw(without_gil([&]() -> ClientResult<bool> {
-    openviking::ResolvedPath source;
-    const openviking::PathResolver resolver(self.client->instance().table());
-    RAGFS_RETURN_IF_ERROR(resolver.resolve(path, openviking::ClientOp::stat, source));
-    const Result<FileInfo> info = stat_for_lock(*source.mount.file_system, context, source.in_mount());
-    if (!info) return std::unexpected(to_client_error(info.error(), source.plugin(), openviking::ClientOp::stat));
-    return info->is_dir();
-  }));
+// Creates a directory or an empty file that only this user can access, for data that OpenViking's module would store
+// with the default mode. An existing path is neither changed nor opened, because closing a database would drop
+// SQLite's locks. Errors are left to the first use of the path.
+void create_private(const std::string& path, bool is_directory) {
+  without_gil([&] {
+    (void)(is_directory ? ::mkdir(path.c_str(), S_IRWXU) : ::mknod(path.c_str(), S_IFREG | S_IRUSR | S_IWUSR, 0));
+  });
 }
 
-// Returns the locks that ClientWriter takes for the method `name`, as requests of pathlock_acquire_batch().
-// `arguments` are all those of the method, so the last one is the context. An invalid path needs no lock, because the
-// method will reject it.
-py::list automatic_locks(const BoundClient& self, const std::string& name, const py::tuple& arguments) {
-  const Context context = context_of(arguments[arguments.size() - 1]);
-  const openviking::PathResolver resolver(self.client->instance().table());
-  py::list requests;
-  const auto add = [&](std::string_view path, bool is_tree) {
-    openviking::ResolvedPath location;
-    if (!resolver.resolve(path, openviking::ClientOp::read, location)) return;
-    if (!needs_automatic_lock(context, location.mount.file_system->traits(), location.path)) return;
-    requests.append(
-        py::dict(py::arg("path") = text_object(location.path.text()), py::arg("kind") = is_tree ? "tree" : "exact"));
-  };
-  const auto text_at = [&](size_t index) { return std::string(text_of(arguments[index], "path")); };
-  if (name == "mv") {
-    add(text_at(0), moves_tree(self, context, text_at(0)));
-    add(text_at(1), false);
-  } else if (name == "copy_within_mount") {
-    add(text_at(1), false);
-  } else if (name == "_write_files") {
-    for (const std::string& path : texts_of(arguments[0], "paths")) add(path, false);
-  } else if (name == "write_context") {
-    const std::string directory = std::string(openviking::trim_path(text_at(0))) + "/";
-    if (!arguments[1].is_none()) add(directory + text_at(4), false);
-    if (!arguments[2].is_none()) add(directory + std::string(kAbstractName), false);
-    if (!arguments[3].is_none()) add(directory + std::string(kOverviewName), false);
-  } else {
-    add(text_at(0), name == "rm" && flag_of(arguments[1], "recursive"));
+// Converts the locks to the requests of pathlock_acquire_batch().
+py::list requests_object(const std::vector<LockRequest>& requests) {
+  py::list out;
+  for (const LockRequest& request : requests) {
+    out.append(
+        py::dict(py::arg("path") = text_object(request.path), py::arg("kind") = request.tree ? "tree" : "exact"));
   }
-  return requests;
+  return out;
+}
+
+// Returns `mutate(*arguments)`. If that method of this client needs automatic locks, it first calls `take(requests)`.
+// An exception of `take` stops the mutation, and is raised here. See BorrowedLockScope for `creates_directories`.
+py::object with_borrowed_locks(const BoundClient& self, const py::object& take, bool creates_directories,
+                               const py::object& mutate, const py::tuple& arguments) {
+  std::exception_ptr refusal;
+  const auto take_with_gil = [&](const std::vector<LockRequest>& requests) {
+    const PyGILState_STATE state = block_if_finalizing([] { return PyGILState_Ensure(); });
+    const bool is_interrupted = PyErr_Occurred() != nullptr;  // without_gil() raises that exception.
+    try {
+      if (!is_interrupted) call_python(take, requests_object(requests));
+    } catch (const std::exception&) {
+      refusal = std::current_exception();
+    }
+    PyGILState_Release(state);
+    return !is_interrupted && !refusal;
+  };
+  const openviking::BorrowedLockScope scope(self.client->locks(), creates_directories, take_with_gil);
+  auto result = py::reinterpret_steal<py::object>(
+      block_if_finalizing([&] { return PyObject_CallObject(mutate.ptr(), arguments.ptr()); }));
+  if (refusal) {
+    PyErr_Clear();
+    std::rethrow_exception(refusal);
+  }
+  if (!result) throw py::error_already_set();
+  return result;
 }
 
 // Does for a borrowed lock set what the grant of our own does: it refuses a second writer if the locks are in memory,
@@ -133,11 +133,11 @@ py::cpp_function prepare_borrowed_lock(const BoundClient& self, const std::vecto
 }  // namespace
 
 void bind_borrowing(py::module_& module, ClientClass& type) {
-  py::class_<LockDeadline>(module, "LockDeadline")
-      .def(py::init<double>(), py::arg("seconds"))
-      .def("set", &LockDeadline::set, py::arg("seconds"));
+  py::class_<LockDeadline>(module, "LockDeadline").def(py::init<>()).def("set", &LockDeadline::set, py::arg("seconds"));
   module.def("stays_inside", stays_inside, py::arg("local_dir"), py::arg("path"));
-  type.def("_automatic_locks", automatic_locks, py::arg("name"), py::arg("arguments"));
+  module.def("create_private", create_private, py::arg("path"), py::arg("is_directory"));
+  type.def("_with_borrowed_locks", with_borrowed_locks, py::arg("take"), py::arg("creates_directories"),
+           py::arg("mutate"), py::arg("arguments"));
   type.def("_settings", effective_settings);
   type.def("_normalize", storage_path, py::arg("path"));
   type.def_static("_is_internal", has_internal_component, py::arg("path"));

@@ -1,6 +1,6 @@
 // LockDeadline: the time until which a mutation may rely on a path lock that OpenViking's bundled module manages.
 //
-// The package passes it in the context of one mutation, and moves it after each renewal of the lock.
+// The package passes it in the context of one mutation, and sets it after the grant and each renewal of the lock.
 // Thread safety: may be used from any thread.
 #pragma once
 
@@ -14,14 +14,14 @@ namespace ragfs::python {
 
 class LockDeadline {
  public:
-  explicit LockDeadline(double seconds) : expiry_([this] { return Deadline::at_ns(at_ns_); }) { set(seconds); }
+  LockDeadline() : expiry_([this] { return Deadline::at_ns(at_ns_); }) {}
 
   // `seconds` counts from now.
   void set(double seconds) { at_ns_ = Deadline::in_ns(static_cast<int64_t>(seconds * 1e9)).at_monotonic_ns(); }
   const LockExpiry& expiry() const { return expiry_; }
 
  private:
-  std::atomic<int64_t> at_ns_{0};
+  std::atomic<int64_t> at_ns_{Deadline::never().at_monotonic_ns()};
   const LockExpiry expiry_;
 };
 

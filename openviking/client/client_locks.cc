@@ -5,9 +5,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "openviking/client/borrowed_lock_scope.h"
 #include "openviking/client/module_log.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/manager/lock_directories.h"
 #include "ragfs/locks/manager/lock_names.h"
@@ -18,6 +20,27 @@ namespace {
 ClientError with_conflicting_owner(ClientError error, std::string owner) {
   error.conflicting_owner = std::move(owner);
   return error;
+}
+
+// The directory of a lock file is missing. Reports the first target instead, in upstream's form: relative to the mount
+// for a rename, and absolute for a remove.
+ClientError missing_target_error(Error error, const ResolvedPath& first, ClientOp op) {
+  error.message = (op == ClientOp::rename ? first.in_mount() : first.path).text();
+  return to_client_error(error, first.plugin(), op);
+}
+
+ClientResult<void> take_borrowed(const BorrowedLockScope& scope, const Context& ctx,
+                                 const std::vector<LockRequest>& requests, const ResolvedPath& first, ClientOp op) {
+  // OpenViking's module cannot be told to create no directories, so it must not get a missing target.
+  if (!requests.front().make_parents && scope.creates_directories()) {
+    const auto info = stat_confirming(Unusual::absence, *first.mount.file_system, ctx, first.in_mount());
+    if (!info && info.error().code == ErrorCode::not_found) {
+      return std::unexpected(missing_target_error(info.error(), first, op));
+    }
+    if (!info) return std::unexpected(to_client_error(info.error(), first.plugin(), ClientOp::stat));
+  }
+  if (!scope.take(requests)) return fail_with("LockAcquisitionError", "the borrowed path lock was not granted");
+  return {};
 }
 
 }  // namespace
@@ -178,6 +201,10 @@ ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std:
     requests.push_back({std::string(location->path.text()), tree, {}, make_parents});
   }
   if (requests.empty()) return LockManager::Hold();
+  const ResolvedPath& first = *targets.front().location;
+  if (const BorrowedLockScope* const scope = BorrowedLockScope::of(*this)) {
+    RAGFS_RETURN_IF_ERROR(take_borrowed(*scope, ctx, requests, first, op));
+  }
   if (!ctx.lease_ref.empty()) {
     auto covered = manager().check_covers(ctx.lease_ref, requests);
     if (!covered) return std::unexpected(to_client_error(covered.error(), "", ClientOp::other));
@@ -195,11 +222,8 @@ ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std:
     }
   }
   if (guard) return std::move(*guard);
-  const ResolvedPath& first = *targets.front().location;
-  // The directory of a lock file is missing. Report the first target instead, in upstream's form: relative to the mount
-  // for a rename, and absolute for a remove.
   if (!make_parents && guard.error().code == ErrorCode::not_found) {
-    guard.error().message = (op == ClientOp::rename ? first.in_mount() : first.path).text();
+    return std::unexpected(missing_target_error(guard.error(), first, op));
   }
   return std::unexpected(with_conflicting_owner(to_client_error(guard.error(), first.plugin(), op), blocker));
 }

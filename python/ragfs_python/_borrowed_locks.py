@@ -23,7 +23,7 @@ from ._lock_reports import LockReports
 Request = dict[str, str]  # has the keys `path` and `kind`
 
 # The mutations that need an automatic lock. The last argument of each is the context.
-MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_mount", "write_context")
+MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_mount", "write_context", "_write_files")
 _USABLE_SHARE = 0.8  # of lock_expire_secs; the lender gives a lease up after that time without a renewal
 _RENEWAL_SHARE = 1 / 3
 _ENDS_LEASE = ("pathlock_release", "pathlock_handoff")
@@ -68,17 +68,74 @@ def _warning_if_release(name: str) -> Iterator[None]:
         _host.log.warning("action=lock_release_failed error=%s", json.dumps(str(error)))
 
 
+class _Renewals:
+    """Stops each mutation before its lease can expire, and renews the leases of long ones.
+
+    Its thread must not keep the extension's client alive. That client's own threads would then still use OpenSSL while
+    exit() frees it.
+    """
+
+    def __init__(self, client: LenderClient, expire_s: float) -> None:
+        self._client, self._expire_s = client, expire_s
+        self._mutex = threading.Lock()
+        self._running: dict[Any, _Lease] = {}  # by the LockDeadline of each mutation in progress
+        self._is_renewing = False
+
+    @contextlib.contextmanager
+    def extending(self, deadline: Any, lease: _Lease) -> Iterator[None]:
+        """Keeps the LockDeadline of a mutation at the time until which it may rely on `lease`."""
+        if not self._renew_if_due(lease):
+            raise _host.error("LockAcquisitionError", "the operation was refused, because its path lock was lost")
+        deadline.set(self._seconds_left(lease))
+        try:
+            with self._mutex:
+                self._running[deadline] = lease
+                if not self._is_renewing:
+                    threading.Thread(target=self._renew_running, name="ragfs-locks", daemon=True).start()
+                    self._is_renewing = True
+            yield
+        finally:
+            with self._mutex:
+                self._running.pop(deadline, None)
+
+    def _seconds_left(self, lease: _Lease) -> float:
+        return lease.renewed_s + self._expire_s * _USABLE_SHARE - time.monotonic()
+
+    def _renew_if_due(self, lease: _Lease) -> bool:
+        """The lender renews its leases too, but does not tell when. Returns False unless the lease is still held."""
+        sent_s = time.monotonic()
+        if sent_s < lease.renewed_s + self._expire_s * _RENEWAL_SHARE:
+            return True
+        try:
+            status = self._client.call("pathlock_refresh", None, lease.value)
+        except ValueError:
+            return False
+        if status == "refreshed":
+            lease.renewed_s = sent_s
+        return status != "lost" and self._seconds_left(lease) > 0
+
+    def _renew_running(self) -> None:
+        """Extends the deadlines of long mutations. The thread ends when it finds none."""
+        while True:
+            time.sleep(self._expire_s * _RENEWAL_SHARE / 2)
+            with self._mutex:
+                running = list(self._running.items())
+                self._is_renewing = bool(running)
+            if not running:
+                return
+            for deadline, lease in running:
+                with contextlib.suppress(Exception):  # the deadline then stays, and stops the mutation
+                    deadline.set(self._seconds_left(lease) if self._renew_if_due(lease) else 0.0)
+
+
 class BorrowedLocks:
     def __init__(self, native: Client, client: LenderClient, mounts: Mapping[str, Mount], has_storage: bool) -> None:
         """`has_storage`: the lender's `client` shares the storage, and may create directories and lock files in it."""
         self._native, self.client, self._mounts, self._has_storage = native, client, mounts, has_storage
         settings = native._settings()
-        self._expire_s, self._timeout_s = float(settings["lock_expire_secs"]), float(settings["lock_timeout_secs"])
-        self._is_shared = settings["lock_provider"] != "memory"
+        self._timeout_s, self._is_shared = float(settings["lock_timeout_secs"]), settings["lock_provider"] != "memory"
         self._leases: dict[str, _Lease] = {}  # by lease_ref; the lender holds as many
-        self._mutex = threading.Lock()
-        self._running: dict[Any, _Lease] = {}  # by the LockDeadline of each mutation in progress
-        self._is_renewing = False
+        self._renewals = _Renewals(client, float(settings["lock_expire_secs"]))
         self._reports = LockReports(native._lock_status(), client)
 
     def method(self, name: str) -> Callable[..., Any]:
@@ -178,23 +235,24 @@ class BorrowedLocks:
     def _is_storage(self, path: str) -> bool:
         return any(mount.is_storage and mount.contains(path) for mount in list(self._mounts.values()))
 
-    def with_automatic_lock(self, name: str, mutate: Callable[..., Any]) -> Callable[..., Any]:
-        """Wraps one of MUTATIONS."""
+    def with_automatic_lock(self, mutate: Callable[..., Any]) -> Callable[..., Any]:
+        """Wraps one of MUTATIONS. The extension says which paths it needs, before it changes anything."""
 
         def locked(*args: Any) -> Any:
             ctx = args[-1] or {}
-            # The extension rejects an invalid context or path before it changes anything.
-            if not isinstance(ctx, dict) or ctx.get("disable_auto_pathlock") == "true":
+            if not isinstance(ctx, dict):  # The extension rejects it.
                 return mutate(*args)
-            requests = self._native._automatic_locks(name, args)
-            if requests and name == "rm" and self._has_storage and self._seems_missing(args[0]):
-                # This raises the error for a missing file, whose lock would create its parents.
-                self._native.stat(args[0], {**ctx, "bypass_cache": "true"})
             own_ctx = {key: value for key, value in ctx.items() if key != "lease_ref"}
-            if not requests:
-                return mutate(*args[:-1], own_ctx)
-            with self._lease_for(requests, ctx) as lease, self._deadline_of(lease) as deadline:
-                return mutate(*args[:-1], {**own_ctx, **deadline})
+            if self._is_shared:
+                own_ctx["_lock_deadline"] = _extension.native().LockDeadline()
+
+            def take(requests: list[Request]) -> None:
+                lease = held.enter_context(self._lease_for(requests, ctx))
+                if self._is_shared:
+                    held.enter_context(self._renewals.extending(own_ctx["_lock_deadline"], lease))
+
+            with contextlib.ExitStack() as held:
+                return self._native._with_borrowed_locks(take, self._has_storage, mutate, (*args[:-1], own_ctx))
 
         return locked
 
@@ -227,62 +285,6 @@ class BorrowedLocks:
         if not all(any(_covers(held, wanted) for held in covered) for wanted in requests):
             raise _lease_error(f"pathlock lease ref '{reference}' does not cover the requested operation")
         return lease
-
-    @contextlib.contextmanager
-    def _deadline_of(self, lease: _Lease) -> Iterator[dict[str, Any]]:
-        """Yields the entries of a context that stop a mutation before its lease can expire."""
-        if not self._is_shared:
-            yield {}
-            return
-        if not self._renew_if_due(lease):
-            raise _host.error("LockAcquisitionError", "the operation was refused, because its path lock was lost")
-        deadline = _extension.native().LockDeadline(self._seconds_left(lease))
-        with self._mutex:
-            self._running[deadline] = lease
-            must_start, self._is_renewing = not self._is_renewing, True
-        try:
-            if must_start:
-                self._start_renewal()
-            yield {"_lock_deadline": deadline}
-        finally:
-            with self._mutex:
-                del self._running[deadline]
-
-    def _start_renewal(self) -> None:
-        try:
-            threading.Thread(target=self._renew_running, name="ragfs-locks", daemon=True).start()
-        except RuntimeError:
-            self._is_renewing = False
-            raise
-
-    def _seconds_left(self, lease: _Lease) -> float:
-        return lease.renewed_s + self._expire_s * _USABLE_SHARE - time.monotonic()
-
-    def _renew_if_due(self, lease: _Lease) -> bool:
-        """The lender renews its leases too, but does not tell when. Returns False unless the lease is still held."""
-        sent_s = time.monotonic()
-        if sent_s < lease.renewed_s + self._expire_s * _RENEWAL_SHARE:
-            return True
-        try:
-            status = self.client.call("pathlock_refresh", None, lease.value)
-        except ValueError:
-            return False
-        if status == "refreshed":
-            lease.renewed_s = sent_s
-        return status != "lost" and self._seconds_left(lease) > 0
-
-    def _renew_running(self) -> None:
-        """Extends the deadlines of long mutations. The thread ends when it finds none."""
-        while True:
-            time.sleep(self._expire_s * _RENEWAL_SHARE / 2)
-            with self._mutex:
-                running = list(self._running.items())
-                self._is_renewing = bool(running)
-            if not running:
-                return
-            for deadline, lease in running:
-                with contextlib.suppress(Exception):  # the deadline then stays, and stops the mutation
-                    deadline.set(self._seconds_left(lease) if self._renew_if_due(lease) else 0.0)
 
 
 def _requests(paths: list[str], kind: str) -> list[Request]:

@@ -8,6 +8,7 @@ import os
 from collections.abc import Callable
 from typing import Any
 
+from . import _extension
 from ._lender import Mount
 from ._services import Services
 
@@ -42,11 +43,8 @@ class BorrowedQueues:
         is_synced = parameters.pop("durability", self._default_durability) == "sync"
         database = parameters.get("db_path") if str(parameters.get("backend")).startswith("sqlite") else None
         database = os.path.realpath(database) if database and database != ":memory:" else None
-        if database:
-            # Messages hold users' text, so a new database is private. An existing one must never be opened here,
-            # because closing it would drop SQLite's locks. The lender reports a path that cannot be created.
-            with contextlib.suppress(OSError):
-                os.mknod(database, 0o600)
+        if database:  # Messages hold users' text.
+            _extension.native().create_private(os.fsencode(database), is_directory=False)
         result: dict[str, Any] = self._services.client().call("mount", mount.fstype, mount.path, parameters)
         if database and is_synced:
             _sync(os.path.dirname(database))

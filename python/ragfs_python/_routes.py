@@ -93,7 +93,7 @@ class Routes:
         if self.plan.unknown:
             names = (name for name in client.names() if "lock" in name.split("_")[0])
             self.passed_through.update({name: self.locks.method(name) for name in names})
-        self._wrap((*MUTATIONS, "_write_files"), self.locks.with_automatic_lock)
+        self._calls |= {name: self.locks.with_automatic_lock(self._calls[name]) for name in MUTATIONS}
 
     def _borrow_reads(self, client_class: type, reads: BorrowedReads) -> None:
         self._wrap(

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.integration
     [
         ("routing", "queues,locks,hooks"),
         ("lock_sets", "locks"),
+        ("dropped_client", "locks"),
         ("second_writer", "locks"),
         ("fork", "queues,hooks"),
         ("asynchronous_methods", ""),

@@ -1,6 +1,7 @@
 """The scenarios of borrowing_test.py. Arguments: an empty directory, the scenario, OpenViking's package, MinIO."""
 
 import asyncio
+import gc
 import json
 import logging
 import os
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from pathlib import Path
 
 from harness import stand_in
@@ -127,9 +129,26 @@ def lock_sets():
     client.pathlock_release(None, adopted)
     assert "unknown pathlock lease" in error_of(client.write, "/local/d/f", b"x", ctx=under(adopted))
     assert other.read("/local/d/f") == b"adopted"
-    assert error_of(client.rm, "/local/missing/f").startswith("AGFSNotFoundError")
-    assert not (ROOT / "tree/missing").exists()
+    for name, *arguments in (
+        ("rm", "/local/missing/f"),
+        ("rm", "/local/missing", True),
+        ("append", "/local/missing/f", b"x"),
+        ("mv", "/local/missing/f", "/local/missing/g"),
+        ("copy_within_mount", "/local/absent", "/local/missing/g"),
+    ):
+        assert error_of(getattr(client, name), *arguments).startswith("AGFSNotFoundError"), name
+        assert not (ROOT / "tree/missing").exists(), name
     other.rm("/local/d", True)
+
+
+def dropped_client():
+    """A client that outlives the interpreter can crash the process, because its threads run during exit()."""
+    client = on_disk()
+    client.write("/local/f", b"starts the thread that renews leases")
+    native = weakref.ref(client._native)
+    del client
+    gc.collect()
+    assert native() is None
 
 
 def second_writer():
