@@ -18,10 +18,10 @@ set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)  # pybind11 would turn it on
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_borrowing.cc bind_files.cc
                     bind_listings.cc bind_requests.cc
                     bind_locks.cc bind_mounts.cc bind_position.cc bind_snapshots.cc bind_tree.cc convert.cc
-                    module.cc snapshot_scan.cc tree_reports.cc)
+                    module.cc snapshot_objects.cc snapshot_scan.cc tree_reports.cc)
 set_target_properties(ragfs_python PROPERTIES OUTPUT_NAME _native
                       LIBRARY_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/ragfs_python)
-target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client)
+target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client PkgConfig::OPENSSL PkgConfig::ZLIB)
 # The module exports no symbol of our libraries, so their calls are direct, and the import has fewer to resolve.
 target_link_options(ragfs_python PRIVATE -Wl,--exclude-libs,ALL)
 

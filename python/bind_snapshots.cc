@@ -1,7 +1,6 @@
 // The parts of the storage layer that python/ragfs_python/_snapshots.py needs to guard OpenViking's snapshots.
 #include <fcntl.h>
 
-#include <algorithm>
 #include <deque>
 #include <filesystem>
 #include <memory>
@@ -11,6 +10,7 @@
 #include <vector>
 
 #include "python/bind.h"
+#include "python/snapshot_objects.h"
 #include "python/snapshot_scan.h"
 #include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/backends/local/revalidation.h"
@@ -27,6 +27,18 @@ namespace ragfs::python {
 namespace {
 
 using py::arg;
+
+// Returns None, or the object's kind and a memoryview of its content.
+py::object git_object(std::optional<GitObject> found) {
+  if (!found) return py::none();
+  const py::object kind = text_object(found->kind());
+  return py::make_tuple(kind, py::memoryview(py::cast(*std::move(found))));
+}
+
+py::buffer_info content_buffer(const GitObject& object) {
+  const std::string_view content = object.content();
+  return {reinterpret_cast<const uint8_t*>(content.data()), static_cast<py::ssize_t>(content.size())};
+}
 
 // The directory of a local repository. Its lock is the one that release 0.8 takes, so both exclude each other.
 class RepositoryDirectory {
@@ -79,17 +91,50 @@ class RepositoryDirectory {
     });
   }
 
+  // The following methods are the functions of snapshot_objects.h. Names are bytes.
+  py::object read_object(const std::string& oid) const {
+    const std::optional<std::string> name = object_name(oid);
+    if (!name) return py::none();
+    return git_object(checked(without_gil([&] { return python::read_object(directory_.get(), *name); }), *name));
+  }
+
+  const char* condition_of(const std::string& name) const {
+    switch (checked(without_gil([&] { return python::condition_of(directory_.get(), name); }), name)) {
+      case ObjectCondition::sound: return "sound";
+      case ObjectCondition::damaged: return "damaged";
+      case ObjectCondition::unknown: break;
+    }
+    return "unknown";
+  }
+
+  py::list objects_since(int64_t since_ns) const {
+    const auto found =
+        checked(without_gil([&] { return python::objects_since(directory_.get(), since_ns); }), "objects");
+    py::list names;
+    for (const std::string& name : found) names.append(bytes_object(name));
+    return names;
+  }
+
  private:
   OwnedFd open_directory(const std::filesystem::path& path) const {
     return {files_, files_.openat(AT_FDCWD, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0)};
   }
 
-  // Raises OSError for a negated errno.
-  void check(int result) const {
-    if (result >= 0) return;
-    errno = -result;
-    PyErr_SetFromErrnoWithFilename(PyExc_OSError, path_.c_str());
+  [[noreturn]] static void raise_os_error(int sys_errno, const std::filesystem::path& path) {
+    errno = sys_errno;
+    PyErr_SetFromErrnoWithFilename(PyExc_OSError, path.c_str());
     throw py::error_already_set();
+  }
+
+  // `result` is a negated errno after a failure.
+  void check(int result) const {
+    if (result < 0) raise_os_error(-result, path_);
+  }
+
+  template <typename T>
+  T checked(Result<T> result, const std::string& name) const {
+    if (!result) raise_os_error(result.error().sys_errno, path_ / name);
+    return *std::move(result);
   }
 
   PosixFiles& files_ = PosixFiles::system();
@@ -134,12 +179,17 @@ class RepositoryBucket {
     return false;
   }
 
-  // Returns None if the object does not exist.
-  py::object read(const std::string& key) const {
+  // Like RepositoryDirectory::read_object(), for the repository whose keys start with `prefix`.
+  py::object read_object(const std::string& prefix, const std::string& oid) const {
     if constexpr (feature::kS3.built) {
-      const auto content = checked(without_gil(
-          [&] { return bucket().parse_get(bucket().send(Context(), s3::Bucket::get_request(key, 0, 0))); }));
-      if (content) return bytes_object(content->data.view());
+      const std::optional<std::string> name = object_name(oid);
+      if (!name) return py::none();
+      return git_object(checked(without_gil([&]() -> Result<std::optional<GitObject>> {
+        const std::string key = prefix + *name;
+        RAGFS_ASSIGN_OR_RETURN(const auto stored,
+                               bucket().parse_get(bucket().send(Context(), s3::Bucket::get_request(key, 0, 0))));
+        return stored ? parse_object(stored->data.view(), *name) : std::nullopt;
+      })));
     }
     return py::none();
   }
@@ -156,21 +206,17 @@ class RepositoryBucket {
   std::shared_ptr<Backend> backend_;
 };
 
-// Returns the result of scan_for_lender() as None, or as the stamps by path, the mtimes by path and the latest ctime.
+// Returns the result of scan_for_lender() as None, or as the mtimes of the changed files by path, the new record and
+// the latest ctime.
 py::object scan_directory(const std::string& local_dir, const std::string& account,
-                          const std::vector<std::string>& paths) {
-  const auto files = without_gil([&] { return scan_for_lender(local_dir, account, paths); });
-  if (!files) return py::none();
-  const py::dict stamps;
+                          const std::vector<std::string>& paths, std::string_view record) {
+  const auto scan = without_gil([&] { return scan_for_lender(local_dir, account, paths, record); });
+  if (!scan) return py::none();
   const py::dict times;
-  int64_t latest_ns = 0;
-  for (const ScannedFile& file : *files) {
-    const py::object path = text_object(file.path);
-    set_item(stamps.ptr(), path.ptr(), PyLong_FromUnsignedLongLong(file.stamp));
-    set_item(times.ptr(), path.ptr(), PyLong_FromLongLong(file.mtime_ns));
-    latest_ns = std::max(latest_ns, file.ctime_ns);
+  for (const auto& [path, mtime_ns] : scan->changes) {
+    set_item(times.ptr(), text_object(path).ptr(), PyLong_FromLongLong(mtime_ns));
   }
-  return py::make_tuple(stamps, times, latest_ns);
+  return py::make_tuple(times, bytes_object(scan->record), scan->latest_ctime_ns);
 }
 
 // Like ClientWriter::write() for each file, but as one mutation, whose files share their checks and syncs.
@@ -222,6 +268,7 @@ py::object commit_error(py::handle text, bool is_absent) {
 }  // namespace
 
 void bind_snapshots(py::module_& module, ClientClass& type) {
+  py::class_<GitObject>(module, "_GitObject", py::buffer_protocol()).def_buffer(content_buffer);
   py::class_<RepositoryDirectory>(module, "RepositoryDirectory")
       .def(py::init<std::string>(), arg("path"))
       .def("try_lock", &RepositoryDirectory::try_lock)
@@ -230,13 +277,16 @@ void bind_snapshots(py::module_& module, ClientClass& type) {
       .def("is_local", &RepositoryDirectory::is_local)
       .def("sync_file_system", &RepositoryDirectory::sync_file_system)
       .def("sync", &RepositoryDirectory::sync, arg("name"))
-      .def("revalidate", &RepositoryDirectory::revalidate, arg("name"));
+      .def("revalidate", &RepositoryDirectory::revalidate, arg("name"))
+      .def("read_object", &RepositoryDirectory::read_object, arg("oid"))
+      .def("condition_of", &RepositoryDirectory::condition_of, arg("name"))
+      .def("objects_since", &RepositoryDirectory::objects_since, arg("since_ns"));
   py::class_<RepositoryBucket>(module, "RepositoryBucket")
       .def(py::init<const BoundClient&, const py::dict&>(), arg("client"), arg("section"))
       .def("has_conditional_writes", &RepositoryBucket::has_conditional_writes, arg("key"))
-      .def("read", &RepositoryBucket::read, arg("key"));
+      .def("read_object", &RepositoryBucket::read_object, arg("prefix"), arg("oid"));
   module.def("is_own_file", is_own_file, arg("path"));
-  module.def("scan_directory", scan_directory, arg("local_dir"), arg("account"), arg("paths"));
+  module.def("scan_directory", scan_directory, arg("local_dir"), arg("account"), arg("paths"), arg("record"));
   module.def("commit_error", commit_error, arg("text"), arg("is_absent"));
   type.def("_write_files", write_files, arg("paths"), arg("contents"), arg("ctx"));
   type.def("_acquire_writer_locks", acquire_writer_locks, arg("path"));

@@ -2,6 +2,10 @@
 
 #include <fcntl.h>
 
+#include <algorithm>
+#include <cstring>
+#include <unordered_map>
+#include <unordered_set>
 #include <utility>
 
 #include "openviking/client/path_resolver.h"
@@ -33,6 +37,61 @@ bool is_own_name(std::string_view name) {
 bool is_passable(std::string_view text) {
   const std::string_view trimmed = openviking::trim_path(text);
   return is_valid_utf8(text) && !trimmed.empty() && text.ends_with(trimmed) && !is_own_file(text);
+}
+
+struct ScannedFile {
+  std::string path;    // relative to the account
+  uint64_t stamp = 0;  // differs in a later scan if the content may have changed
+  int64_t mtime_ns = 0;
+  int64_t ctime_ns = 0;
+};
+
+void append_entry(std::string& record, std::string_view path, uint64_t stamp) {
+  record.append(reinterpret_cast<const char*>(&stamp), sizeof stamp).append(path).push_back('\0');
+}
+
+// Returns the stamps by path. Ignores an incomplete entry.
+std::unordered_map<std::string_view, uint64_t> parse_record(std::string_view record, size_t expected_entries) {
+  std::unordered_map<std::string_view, uint64_t> stamps(expected_entries);
+  uint64_t stamp = 0;
+  for (size_t end = 0; (end = record.find('\0', sizeof stamp)) != std::string_view::npos;) {
+    std::memcpy(&stamp, record.data(), sizeof stamp);
+    stamps[record.substr(sizeof stamp, end - sizeof stamp)] = stamp;
+    record.remove_prefix(end + 1);
+  }
+  return stamps;
+}
+
+// An empty root stands for the whole account.
+bool is_within(std::string_view path, const std::unordered_set<std::string_view>& roots) {
+  while (!roots.contains(path)) {
+    if (path.empty()) return false;
+    const size_t slash = path.rfind('/');
+    path = path.substr(0, slash == std::string_view::npos ? 0 : slash);
+  }
+  return true;
+}
+
+// `files` are all those at and below `paths`. The record keeps the earlier entries of other paths.
+DirectoryScan compare(std::vector<ScannedFile> files, const std::vector<std::string>& paths,
+                      std::string_view earlier_record) {
+  const auto earlier = parse_record(earlier_record, files.size());
+  const std::unordered_set<std::string_view> roots(paths.begin(), paths.end());
+  DirectoryScan scan;
+  scan.record.reserve(earlier_record.size());
+  if (!roots.contains("")) {
+    for (const auto& [path, stamp] : earlier) {
+      if (!is_within(path, roots)) append_entry(scan.record, path, stamp);
+    }
+  }
+  for (ScannedFile& file : files) {
+    append_entry(scan.record, file.path, file.stamp);
+    scan.latest_ctime_ns = std::max(scan.latest_ctime_ns, file.ctime_ns);
+    const auto found = earlier.find(file.path);
+    if (found != earlier.end() && found->second == file.stamp) continue;
+    scan.changes.push_back({.path = std::move(file.path), .mtime_ns = file.mtime_ns});
+  }
+  return scan;
 }
 
 // Each method that returns a bool returns false if the lender must not read the directory.
@@ -126,8 +185,8 @@ bool is_own_file(std::string_view path) {
   return is_own_name(path);
 }
 
-std::optional<std::vector<ScannedFile>> scan_for_lender(const std::string& local_dir, const std::string& account,
-                                                        const std::vector<std::string>& paths) {
+std::optional<DirectoryScan> scan_for_lender(const std::string& local_dir, const std::string& account,
+                                             const std::vector<std::string>& paths, std::string_view earlier_record) {
   // A relative path may name another directory by now, because the working directory can change after the mount.
   if (!local_dir.starts_with('/')) return std::nullopt;
   Result<LocalPaths> opened = LocalPaths::open(PosixFiles::system(), local_dir, Path());
@@ -136,7 +195,7 @@ std::optional<std::vector<ScannedFile>> scan_for_lender(const std::string& local
   for (const std::string& path : paths) {
     if (!scan.add_named(path) || !scan.add_directories()) return std::nullopt;
   }
-  return scan.take_files();
+  return compare(scan.take_files(), paths, earlier_record);
 }
 
 }  // namespace ragfs::python

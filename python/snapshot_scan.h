@@ -16,18 +16,21 @@ namespace ragfs::python {
 // know. A user's file with a similar name, such as `.ragfs-s3-notes`, does not match.
 bool is_own_file(std::string_view path);
 
-struct ScannedFile {
-  std::string path;    // relative to the account
-  uint64_t stamp = 0;  // differs in a later scan if the content may have changed
-  int64_t mtime_ns = 0;
-  int64_t ctime_ns = 0;
+struct DirectoryScan {
+  struct Change {
+    std::string path;  // relative to the account
+    int64_t mtime_ns = 0;
+  };
+  std::vector<Change> changes;  // the files whose contents may differ from those at the time of the earlier record
+  std::string record;           // for the next scan (docs/internals/formats.md#snapshots)
+  int64_t latest_ctime_ns = 0;
 };
 
-// Returns the files at and below `paths`, which are relative to the directory `account` of `local_dir`. A symlink to a
-// file has the stamp of its target.
+// Scans the files at and below `paths`, which are relative to the directory `account` of `local_dir`. A symlink to a
+// file stands for its target. A file that `earlier_record` lacks counts as changed, so that record may be damaged.
 // Returns nullopt if the lender would read something else than we show. It follows symlinks to directories and out of
 // `local_dir`, waits on a FIFO, takes a file that it may not examine for deleted, and skips or confuses unusual names.
-std::optional<std::vector<ScannedFile>> scan_for_lender(const std::string& local_dir, const std::string& account,
-                                                        const std::vector<std::string>& paths);
+std::optional<DirectoryScan> scan_for_lender(const std::string& local_dir, const std::string& account,
+                                             const std::vector<std::string>& paths, std::string_view earlier_record);
 
 }  // namespace ragfs::python

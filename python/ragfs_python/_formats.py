@@ -3,14 +3,13 @@
 Thread safety: the functions keep no state.
 """
 
-import hashlib
 import os
-import zlib
 from collections.abc import Iterator
 from pathlib import Path
 
 from . import _extension, _host
 from ._lender import LenderClient
+from ._snapshot_restore import blob_id
 
 ACCOUNT = "a"
 _CTX = {"account_id": ACCOUNT}
@@ -58,10 +57,10 @@ def changed_snapshots(client: LenderClient, history: LenderClient, base_dir: Pat
     branch = {"account": ACCOUNT, "branch": "main", "author_name": "ragfs", "author_email": "ragfs@localhost"}
     commit = client.call("git_commit", **branch, message="comparison")["commit_oid"]
     repository = base_dir / ACCOUNT
-    objects = {file.parent.name + file.name: file for file in repository.glob("objects/**/*") if file.is_file()}
-    blobs = {_object_id(b"blob %d\0%b" % (len(content), content)) for content in _SAMPLES.values()}
+    oids = {file.parent.name + file.name for file in repository.glob("objects/**/*") if file.is_file()}
     ref = repository / "refs/heads/main"
-    is_known = {commit, *blobs} <= objects.keys() and all(_is_loose(file, oid) for oid, file in objects.items())
+    is_known = {commit, *map(blob_id, _SAMPLES.values())} <= oids
+    is_known = is_known and all(map(_extension.native().RepositoryDirectory(os.fsencode(repository)).read_object, oids))
     is_known = is_known and any(repository.glob("index/**/*.json"))
     if not is_known or not ref.is_file() or ref.read_bytes().strip() != commit.encode():
         yield "the format of snapshots"
@@ -82,14 +81,3 @@ def changed_snapshots(client: LenderClient, history: LenderClient, base_dir: Pat
         is_partial = _host.is_error(error, "GitRestoreWritebackPartialError")
         if not is_partial or [path for path, _ in vars(error)["failed_writes"]] != ["note.md"]:
             yield "the steps of a restore"
-
-
-def _object_id(content: bytes) -> str:
-    return hashlib.sha1(content, usedforsecurity=False).hexdigest()
-
-
-def _is_loose(file: Path, oid: str) -> bool:
-    try:
-        return _object_id(zlib.decompress(file.read_bytes())) == oid
-    except zlib.error:
-        return False

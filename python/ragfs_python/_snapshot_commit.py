@@ -24,21 +24,16 @@ def prepare_directory(local_dir: str, account: str, paths: list[str], record: Pa
 
     The file `record`, which is beside the indexes, keeps the stamps of the files for the next commit.
     """
-    scan = _extension.native().scan_directory(local_dir, account, [IGNORE_FILE, *paths])
+    recorded = record.read_bytes() if record and record.exists() else b""
+    scan = _extension.native().scan_directory(local_dir, account, [IGNORE_FILE, *paths], recorded)
     if not scan or not record:
         return bool(scan)
-    stamps, times_ns, latest_ns = scan
-    recorded: dict[str, int] = {}
-    with contextlib.suppress(FileNotFoundError, ValueError):
-        recorded = json.loads(record.read_bytes())
-    changed = {path: times_ns[path] for path, stamp in stamps.items() if recorded.get(path) != stamp}
+    changed, stamps, latest_ns = scan
     for index in list(record.parent.rglob("*.json")):
         if index.is_file() and _may_hide_change(index, changed):
             index.unlink()
-    prefixes = tuple(f"{path}/" for path in paths)
-    others = {} if "" in paths else {path: recorded[path] for path in recorded if not f"{path}/".startswith(prefixes)}
     record.parent.mkdir(exist_ok=True)
-    record.write_text(json.dumps(others | stamps))
+    record.write_bytes(stamps)
     # A second change within one step of the clock would keep the stamp, so the lender must read after that step.
     step_s = _TICK_S if latest_ns % 10**9 else 1 + _TICK_S
     time.sleep(max(0, min(step_s, latest_ns / 1e9 + step_s - time.time())))

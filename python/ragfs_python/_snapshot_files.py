@@ -90,9 +90,10 @@ class AccountFiles:
                     files[f"{path}/{entry['rel_path']}" if path else entry["rel_path"]] = entry["info"]
         return files
 
-    def each(self, step: Callable[[str], None], paths: Sequence[str]) -> None:
-        """Runs the steps concurrently. After an exception, no further step begins.
+    def each(self, step: Callable[[str], None], paths: Sequence[str], threads: int = 0) -> None:
+        """Runs the steps concurrently, by default on as many threads as suit the storage of the files.
 
+        After an exception, no further step begins.
         It uses plain threads, because an executor refuses work once the main thread of the program has returned.
         """
         pending, failures, helpers = iter(paths), list[BaseException](), list[threading.Thread]()
@@ -105,7 +106,7 @@ class AccountFiles:
                 failures.append(error)
 
         with contextlib.suppress(RuntimeError):  # If no thread can start, the calling thread does all the work.
-            for _ in range(min(self._threads, len(paths)) - 1):
+            for _ in range(min(threads or self._threads, len(paths)) - 1):
                 (helper := threading.Thread(target=work, name="ragfs-snapshot")).start()
                 helpers.append(helper)
         work()

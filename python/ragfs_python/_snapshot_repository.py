@@ -8,7 +8,6 @@ Thread safety: an object belongs to one call. Threads exclude each other as proc
 """
 
 import contextlib
-import io
 import json
 import os
 import re
@@ -18,16 +17,19 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _extension, _host
-from . import _snapshot_objects as objects
+
+if TYPE_CHECKING:
+    from ._native import RepositoryBucket, RepositoryDirectory
 
 _LOCK_TIMEOUT_S = 60
 _LOCK_POLL_S = 0.005
 _PENDING = "ragfs-pending"
 _SYNCED = "ragfs-synced"  # All objects that are older than this file are intact.
 _DAMAGED = "ragfs-damaged"
+_TREE_ENTRY = re.compile(rb"(\d+) [^\0]*\0(.{20})", re.DOTALL)
 _SSE_VARIABLES = ("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "RAGFS_S3_SSE_KMS_KEY_ID")
 # The packs are removed last, so that these commands can be repeated. The lender must be able to write the objects,
 # because it renews their times.
@@ -41,14 +43,16 @@ _UNPACK = (
     "rm -rf unpacked refs.txt packed-refs objects/pack"
 )
 
+GitObject = tuple[str, memoryview]  # the kind and the content
+
 
 class BucketRepository:
     """Its objects are durable, and a conditional PUT moves its refs. The methods are those of LocalRepository."""
 
     changing = collecting = removing = contextlib.nullcontext
+    read_threads = 32
 
-    def __init__(self, s3: dict[str, Any], account: str, bucket: Callable[[], Any]) -> None:
-        """`bucket` returns the extension's RepositoryBucket for the settings `s3`."""
+    def __init__(self, s3: dict[str, Any], account: str, bucket: Callable[[], "RepositoryBucket"]) -> None:
         self._name, self._bucket = s3["bucket"], bucket
         self._prefix = f"{s3['prefix']}/{account}/" if s3["prefix"] else f"{account}/"
         self.staging_parent, self.stamps_file = Path(tempfile.gettempdir()), None
@@ -59,9 +63,8 @@ class BucketRepository:
     def prepare_read(self) -> None:
         pass
 
-    def read_object(self, oid: str) -> tuple[str, memoryview] | None:
-        stored = self._bucket().read(self._prefix + objects.name_of(oid))
-        return objects.parse_object(io.BytesIO(stored or b""), oid)
+    def read_object(self, oid: str) -> GitObject | None:
+        return self._bucket().read_object(self._prefix, oid)
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -81,17 +84,21 @@ class BucketRepository:
 
 
 class LocalRepository:
+    read_threads = 1  # The lender has just read the objects of a restore, so no read waits for the disk.
+
     def __init__(self, path: Path, is_durable: bool, local_dir: str) -> None:
         """`local_dir` holds the original files. It is empty for other storage."""
         self._path, self._is_durable, self._local_dir = path, is_durable, local_dir
         self.staging_parent, self.stamps_file = path, path / "index/.ragfs-stamps"
+        self._opened: RepositoryDirectory | None = None
 
     def is_missing(self) -> bool:
         """Whether locked() would create the repository's directory."""
         return not self._path.exists()
 
-    def read_object(self, oid: str) -> tuple[str, memoryview] | None:
-        return objects.read_object(self._path, oid)
+    def read_object(self, oid: str) -> GitObject | None:
+        """Returns None if the object is missing, damaged or of another format."""
+        return self._directory().read_object(oid)
 
     def prepare_read(self) -> None:
         """Raises an error if the lender would misread the repository."""
@@ -160,7 +167,8 @@ class LocalRepository:
     @contextlib.contextmanager
     def _lock(self) -> Iterator[None]:
         # The repository holds plaintext copies of files that may be encrypted, so it is closed to other users.
-        self._path.mkdir(0o700, parents=True, exist_ok=True)
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        _extension.native().create_private(os.fsencode(self._path), is_directory=True)
         directory = self._directory()
         directory.make_private(os.fsencode(self._local_dir))
         deadline = time.monotonic() + _LOCK_TIMEOUT_S
@@ -176,8 +184,9 @@ class LocalRepository:
         finally:
             directory.unlock()
 
-    def _directory(self) -> Any:
-        return _extension.native().RepositoryDirectory(os.fsencode(self._path))
+    def _directory(self) -> "RepositoryDirectory":
+        self._opened = self._opened or _extension.native().RepositoryDirectory(os.fsencode(self._path))
+        return self._opened
 
     def _ref_names(self) -> list[str]:
         return [str(file.relative_to(self._path)) for file in self._path.glob("refs/**/*") if not file.is_dir()]
@@ -185,17 +194,17 @@ class LocalRepository:
     def _refs(self) -> dict[str, str]:
         return {ref: (self._path / ref).read_text("latin-1").strip() for ref in self._ref_names()}
 
-    def _new_objects(self) -> Iterator[Path]:
+    def _new_objects(self) -> list[bytes]:
         synced = self._path / _SYNCED
-        return objects.changed_objects(self._path, synced.stat().st_mtime_ns if synced.exists() else 0)
+        return self._directory().objects_since(synced.stat().st_mtime_ns if synced.exists() else 0)
 
     def _sync(self) -> None:
         if not self._is_durable:
             return
         directory = self._directory()
         # On a network volume, syncfs() may not reach the server.
-        for name in () if directory.is_local() else [*map(str, self._new_objects()), *self._ref_names()]:
-            directory.sync(os.fsencode(name))
+        for name in () if directory.is_local() else [*self._new_objects(), *map(os.fsencode, self._ref_names())]:
+            directory.sync(name)
         directory.sync_file_system()
 
     def _finish(self) -> None:
@@ -204,8 +213,8 @@ class LocalRepository:
 
     def _repair(self) -> None:
         """Looks for damage even without a pending change, because other modules leave no record of theirs."""
-        conditions = {file: objects.condition_of(file) for file in self._new_objects()}
-        damaged = [file for file, condition in conditions.items() if condition == "damaged"]
+        conditions = {name: self._directory().condition_of(name) for name in self._new_objects()}
+        damaged = [self._path / os.fsdecode(name) for name, condition in conditions.items() if condition == "damaged"]
         if not damaged and not (self._path / _PENDING).exists():
             return
         current = self._refs()
@@ -243,9 +252,23 @@ class LocalRepository:
         kind, content = found
         if kind != "commit":  # The record of deleted snapshots is a blob that names other blobs.
             return has_damage
+        header = bytes(content).partition(b"\n\n")[0].decode("latin-1")
+        fields = dict(reversed(re.findall(r"^(tree|parent) (\w+)$", header, re.MULTILINE)))
         # With another parent, a module without this repair has made further commits, which must stay.
-        is_successor = objects.commit_field(content, "parent") == previous
-        return is_successor and not objects.is_complete_tree(self._path, objects.commit_field(content, "tree"))
+        return fields.get("parent", "") == previous and not self._is_complete_tree(fields.get("tree", ""))
+
+    def _is_complete_tree(self, oid: str) -> bool:
+        """Whether all objects below a tree exist."""
+        pending = [oid]
+        while pending:
+            if (tree := self.read_object(pending.pop())) is None:
+                return False
+            for mode, entry in _TREE_ENTRY.findall(bytes(tree[1])):
+                if mode == b"40000":
+                    pending.append(entry.hex())
+                elif not os.path.exists(self._path / "objects" / entry[:1].hex() / entry[1:].hex()):
+                    return False
+        return True
 
     def _reset(self, refs: dict[str, str | None]) -> None:
         """Needs no atomic write, because the record of the pending change stays until the next sync."""

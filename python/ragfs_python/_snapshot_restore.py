@@ -7,6 +7,7 @@ Thread safety: an object belongs to one call.
 """
 
 import contextlib
+import hashlib
 import threading
 import time
 from collections.abc import Callable
@@ -16,13 +17,17 @@ from typing import Any
 from . import _extension, _host
 from ._lender import LenderClient
 from ._snapshot_files import AccountFiles, ancestors_of, unless_absent
-from ._snapshot_objects import SHA1_DIGITS, blob_id
 from ._snapshot_repository import Repository
 
 _DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
 _PARTIAL = "GitRestoreWritebackPartialError"
 _STALL_S = 10
 _BATCH_FILES = 64
+_SHA1_DIGITS = 40
+
+
+def blob_id(data: bytes) -> str:
+    return hashlib.sha1(b"blob %d\0%b" % (len(data), data), usedforsecurity=False).hexdigest()
 
 
 def plan_restore(history: LenderClient, arguments: dict[str, Any]) -> dict[str, Any]:
@@ -124,7 +129,7 @@ class Restore:
             return found[1]
         # This lookup takes several requests and refuses some names. But it knows every format, or says what is wrong.
         shown = self._history.call("git_show", account=self._files.account, target_ref=self._plan["source"], path=path)
-        if len(shown["oid"]) == SHA1_DIGITS and blob_id(shown["bytes"]) != shown["oid"]:
+        if len(shown["oid"]) == _SHA1_DIGITS and blob_id(shown["bytes"]) != shown["oid"]:
             raise RuntimeError(f"the object {shown['oid']} of the snapshot is damaged")
         return bytes(shown["bytes"])
 
@@ -134,7 +139,9 @@ class Restore:
         for start in range(0, len(paths), _BATCH_FILES):
             left = paths[start : start + _BATCH_FILES]
             with contextlib.suppress(Exception):
-                files.each(lambda path: contents.update({path: self._content(path)}), left)
+                files.each(
+                    lambda path: contents.update({path: self._content(path)}), left, self._repository.read_threads
+                )
                 written = files.client._write_files([*map(files.absolute, left)], [*map(contents.pop, left)], files.ctx)
                 left = [path for path, is_written in zip(left, written, strict=True) if not is_written]
             if left:

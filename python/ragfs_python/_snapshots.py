@@ -83,7 +83,7 @@ class Snapshots:
                 "a role or a session token; set git.s3.access_key and secret_key, or set git.backend to local"
             )
         history = self._history()
-        if not history.has(name) and not history.has(f"{name}_async"):
+        if not history.can_call(name):
             raise AttributeError(f"the installed OpenViking has no method {name}()")
         if not isinstance(arguments.get("account"), str):
             return history.call(name, **arguments)

@@ -17,7 +17,7 @@ from pathlib import Path
 from harness.git_client import AUTHOR, MAIN, RAGFSBindingClient, failure, open_client, put
 from harness.support import wait_until
 from ragfs_python import _lender, _snapshot_copy, _snapshot_repository, _snapshot_restore, _snapshots  # isort: skip
-from ragfs_python._snapshot_objects import blob_id
+from ragfs_python._snapshot_restore import blob_id
 
 WORK = Path(sys.argv[2])
 ROOT, REPOSITORY = WORK / "root", WORK / "store/acme"
