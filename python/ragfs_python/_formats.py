@@ -3,6 +3,7 @@
 Thread safety: the functions keep no state.
 """
 
+import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -39,10 +40,12 @@ def _both_read(client: LenderClient, folder: Path, key: bytes, path: str, conten
     try:
         if native._read_stored(directory, key, path) != content:
             return False
-        if client.can_call("append"):
+        appended = b""
+        with contextlib.suppress(Exception):  # The lender may lack this method, or refuse it for an encrypted file.
             client.call("append", f"/local{path}", _TEXT, ctx=_CTX)
-            if native._read_stored(directory, key, path) != content + _TEXT:
-                return False
+            appended = _TEXT
+        if native._read_stored(directory, key, path) != content + appended:
+            return False
         native._write_stored(directory, key, path, content)
         return bool(client.call("read", f"/local{path}", ctx=_CTX) == content)
     except Exception:  # A module that knows only its own format may also reject the file.

@@ -105,6 +105,8 @@ def _imitate_main_branch():
         return self._real.rm(path, recursive, ctx)
 
     async def append_async(self, path, data, ctx=None):
+        if "encryption" in self._config:
+            raise RuntimeError("encrypted write requires whole-blob replacement")
         return self._real.write(path, self._real.read(path, ctx=ctx) + data, ctx=ctx)
 
     RAGFSBindingClient.rm_async, RAGFSBindingClient.append_async = rm_async, append_async
