@@ -1,5 +1,7 @@
 """Creates clients with snapshots, for the git_* tests. The module in PYTHONPATH is ours or upstream's."""
 
+import asyncio
+
 from harness import stand_in
 
 stand_in.install()
@@ -21,8 +23,17 @@ def open_client(git: dict, files: str | dict, **sections):
     return client
 
 
+def call(client, name: str, *arguments, **keywords):
+    """Calls a file method, which later versions of upstream's module have only as NAME_async."""
+
+    async def run():
+        return await getattr(client, f"{name}_async")(*arguments, **keywords)
+
+    return getattr(client, name)(*arguments, **keywords) if hasattr(client, name) else asyncio.run(run())
+
+
 def put(client, path: str, data: bytes = b"x") -> None:
-    client.write(f"/local/acme/{path}", data, ctx={"account_id": "acme"})
+    call(client, "write", f"/local/acme/{path}", data, ctx={"account_id": "acme"})
 
 
 def failure(call, **arguments) -> Exception:

@@ -78,6 +78,8 @@ def on_a_disk(
         root = Path(work, "root")
         for number in range(files):
             _write_random(root / _name(number), file_bytes)
+            # After OpenViking 0.6.0, the index does not trust a file that was written in the second before a commit.
+            os.utime(root / _name(number), (time.time() - 60,) * 2)
         if has_symlink:
             (root / _name(0)).with_name("link").symlink_to("0.md")
         sections = _git_section(work, local={"base_dir": f"{work}/store"})

@@ -10,6 +10,7 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import git_client
 from harness.git_client import AUTHOR, MAIN, RAGFSBindingClient, failure, open_client, put
 from harness.support import overwrite_unnoticed
 
@@ -61,7 +62,7 @@ def next_version(git, files, number):
         for old in (0, number - 1):
             client.git_restore(**AUTHOR, source_commit=versions[old])
             assert all(client.read(f"/local/acme/{path}") == data for path, data in contents(old).items())
-        client.rm(f"/local/acme/d/only{number - 1}", True)
+        git_client.call(client, "rm", f"/local/acme/d/only{number - 1}", True)
     for path, data in contents(number).items():
         put(client, path, data)
     return client.git_commit(**AUTHOR, message=str(number))["changed"]

@@ -41,7 +41,7 @@ def make_history() -> None:
     first = commit("first")
     commit("nothing new")
     put("a/f.md", b"changed")
-    client.rm("/local/acme/u", True, ctx=ACME)
+    git_client.call(client, "rm", "/local/acme/u", True, ctx=ACME)
     put("new/n")
     commit("part", paths=["a", "none"])
     second = commit("all")
@@ -51,7 +51,7 @@ def make_history() -> None:
     commit("\n\nodd message\n", branch="side/one.lock", author_name=" N Jr. ", author_email="")
     commit("beside a branch that looks like its lock", branch="side/two.lock")
     commit("part of a new branch", branch="side/two", paths=["a/b", "a/b/g.md", "a.b"])
-    client.rm("/local/acme/side", ctx=ACME)
+    git_client.call(client, "rm", "/local/acme/side", ctx=ACME)
     for paths in (*([path] for path in BAD_PATHS), "a", [1], [], ["a.b/c"], ["temp/t"], ["x" * 300]):
         record("git_commit", **AUTHOR, message="m", paths=paths)
     for invalid in (
@@ -92,7 +92,7 @@ def make_history() -> None:
         record("git_restore", **{**AUTHOR, "source_commit": first, **invalid})
     put("new\nline")
     record("git_commit", **AUTHOR, message="m")
-    client.rm("/local/acme/new\nline", ctx=ACME)
+    git_client.call(client, "rm", "/local/acme/new\nline", ctx=ACME)
     os.makedirs(f"{root}/acme/new/n/in_the_way")
     record("git_restore", **AUTHOR, source_commit=second)
 

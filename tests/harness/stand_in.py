@@ -43,6 +43,7 @@ def lend() -> None:
     from harness import upstream  # Some users of this file cannot import the rest of the harness.
 
     sys.modules["openviking"].__path__ = [f"{upstream.package()}/openviking"]
+    pyagfs().__path__ = [f"{upstream.package()}/openviking/pyagfs"]  # Later modules import a helper from there.
 
 
 def pyagfs():

@@ -330,8 +330,9 @@ def failed_releases():
             return ended.set()
         lease = client.pathlock_acquire_exact(None, "/local/releases/async")
         succeeds_despite_the_store(asyncio.run, client.pathlock_release_async(None, lease))
-        lease = client.pathlock_acquire_exact(None, "/local/releases/selected")
-        succeeds_despite_the_store(client.pathlock_release_selected, None, lease, lease["lock_paths"])
+        if not client._routes.locks or client._routes.locks.client.has("pathlock_release_selected"):  # until 0.6.0
+            lease = client.pathlock_acquire_exact(None, "/local/releases/selected")
+            succeeds_despite_the_store(client.pathlock_release_selected, None, lease, lease["lock_paths"])
         succeeds_despite_the_store(client.write, "/local/releases/automatic", b"stored")
         assert client.read("/local/releases/automatic") == b"stored"
         assert "ValueError" in error_of(client.pathlock_release, None, {**lease, "lease_ref": "unknown"})

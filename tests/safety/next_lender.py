@@ -6,6 +6,7 @@ an open pull request, its listings have no times.
 
 import asyncio
 import functools
+import inspect
 
 from ragfs_python import _lender
 
@@ -38,12 +39,13 @@ def install() -> None:
                 raise AttributeError(name)
             if name.removesuffix("_async") not in ONLY_ASYNC:
                 return getattr(self._real, name)
-            method = getattr(self._real, name.removesuffix("_async"))
+            method = getattr(self._real, name, None) or getattr(self._real, name.removesuffix("_async"))
 
             @functools.wraps(method)
             async def call(*arguments, **keywords):
                 await asyncio.sleep(0)
-                return without_times(method(*arguments, **keywords))
+                result = method(*arguments, **keywords)
+                return without_times(await result if inspect.isawaitable(result) else result)
 
             return call
 
