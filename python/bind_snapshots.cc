@@ -219,6 +219,10 @@ py::object scan_directory(const std::string& local_dir, const std::string& accou
   return py::make_tuple(times, bytes_object(scan->record), scan->latest_ctime_ns);
 }
 
+bool is_on_disk(const openviking::ResolvedPath& location) {
+  return !location.mount.file_system->traits().costs.at_least(CallCost::local_query);
+}
+
 // Like ClientWriter::write() for each file, but as one mutation, whose files share their checks and syncs.
 // Returns whether each file was written. Errors: those of an invalid path and of the locks, before any write.
 ClientResult<std::vector<bool>> write_batch(openviking::Client& client, const Context& context,
@@ -236,6 +240,12 @@ ClientResult<std::vector<bool>> write_batch(openviking::Client& client, const Co
     items.emplace_back(location.path, contents.at(i).view());
   }
   RAGFS_ASSIGN_OR_RETURN(auto guard, client.locks().hold(context, targets));
+  // On a disk, creating the parents first is cheaper than the failed attempts. The writes report any error.
+  for (size_t i = 0; i < items.size(); ++i) {
+    const bool is_new_parent = i == 0 || items[i].path.parent() != items[i - 1].path.parent();
+    if (is_new_parent && is_on_disk(locations[i]))
+      (void)create_missing_parents(table, guard.bound(context), items[i].path);
+  }
   std::vector<bool> written;
   for (const Result<WriteResult>& result : write_many_with_parents(table, guard.bound(context), items)) {
     written.push_back(result.has_value());

@@ -50,8 +50,9 @@ class Restore:
         self._arguments = {**arguments, "ctx": None, "source_commit": plan["source"]}
         self._directory = arguments.get("project_dir") or ""
         prefix = f"{self._directory}/" if self._directory else ""
-        self._blobs = {prefix + item["path"]: item["oid"] for item in plan["diff"]["to_write"]}
-        self._deletions = [prefix + path for path in plan["diff"]["to_delete"]]
+        diff = plan.pop("diff")  # This frees its memory, which grows with the number of files.
+        self._blobs = {prefix + item["path"]: item["oid"] for item in diff["to_write"]}
+        self._deletions, self._unchanged = [prefix + path for path in diff["to_delete"]], len(diff["unchanged"])
         self._stall: str | None = None
 
     def run(self) -> dict[str, Any]:
@@ -119,7 +120,7 @@ class Restore:
             "new_commit_oid": result["head"],
             "source_commit": self._plan["source"],
             "parent_commit": self._plan["head"],
-            "unchanged": len(self._plan["diff"]["unchanged"]),
+            "unchanged": self._unchanged,
             "written_paths": list(self._blobs),
             "deleted_paths": self._deletions,
         }
