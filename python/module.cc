@@ -1,5 +1,6 @@
 // The extension ragfs_python._native: files, the cache, backups and path locks. The package around it routes the calls.
 #include <fmt/format.h>
+#include <openssl/crypto.h>
 #include <pybind11/pybind11.h>
 #include <string.h>
 
@@ -15,6 +16,7 @@
 #include "python/bind_borrowing.h"
 #include "python/bind_position.h"
 #include "python/bind_tree.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/config/ov_cache.h"
 
 namespace ragfs::python {
@@ -107,6 +109,14 @@ void bind_comparison(py::module_& module) {
       py::arg("directory"), py::arg("root_key"), py::arg("path"), py::arg("data"));
 }
 
+// A client that a daemon thread refers to is never destroyed, so its threads still run while OpenSSL's exit handler
+// frees its locks. Exit handlers run in reverse order, so OpenSSL must register its own first.
+void stop_threads_before_openssl_exits() {
+  const DeferFork defer_fork;  // OpenSSL takes global locks
+  (void)OPENSSL_init_crypto(OPENSSL_INIT_ADD_ALL_DIGESTS, nullptr);
+  (void)std::atexit(block_other_threads_at_exit);
+}
+
 }  // namespace
 }  // namespace ragfs::python
 
@@ -129,4 +139,5 @@ PYBIND11_MODULE(_native, module) {
   module.def("reopen_tracing_file",
              [] { rp::value_or_throw_verbatim(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   py::module_::import("atexit").attr("register")(py::cpp_function(&rp::prepare_clients_for_exit));
+  rp::stop_threads_before_openssl_exits();
 }

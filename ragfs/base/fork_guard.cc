@@ -13,6 +13,7 @@ namespace {
 
 constexpr int64_t kFirstForkWaitMs = 500;
 constexpr int64_t kForkWaitFactor = 4;
+constexpr int64_t kExitWaitMs = 1'000;
 
 // Makes fork() wait for the threads inside a DeferFork. A thread increments `deferring`, then reads `pending`. fork()
 // sets `pending`, then reads `deferring`. Both are sequentially consistent, so at least one sees the other.
@@ -112,6 +113,16 @@ DeferFork::~DeferFork() {
   if (!barrier.pending) return;
   const MutexLock lock(barrier.mutex);
   barrier.changed.notify_all();
+}
+
+void block_other_threads_at_exit() {
+  ForkBarrier& barrier = fork_state().barrier;
+  const MutexLock lock(barrier.mutex);
+  barrier.pending = true;
+  const int own_scopes = defer_depth++ > 0 ? 1 : 0;  // this thread may still enter scopes
+  const Deadline deadline = Deadline::in_ms(kExitWaitMs);
+  while (barrier.deferring > own_scopes && barrier.changed.wait_until(barrier.mutex, deadline)) {
+  }
 }
 
 ForkGuard::ForkGuard(std::function<void()> in_child, std::function<void()> before_fork) {

@@ -30,6 +30,10 @@ class DeferFork {
   static bool is_active() noexcept;
 };
 
+// For an exit handler: waits up to a second until no other thread has a DeferFork, and blocks each later one forever.
+// The libraries that such scopes call may then free their global state. Afterwards, wait for no other thread.
+void block_other_threads_at_exit();
+
 // Calls `in_child` in every descendant before fork() returns there, and `before_fork` in the process that forks. No
 // other thread is inside a DeferFork meanwhile. The callbacks must not throw, start threads, or destroy a ForkGuard.
 // If `in_child` creates a guard, that guard's `in_child` runs in the same child.
