@@ -4,6 +4,7 @@ The report is a JSON object with the mapped `modules` and, for each of the `test
 `mounts`, and the `error` if it did not pass.
 """
 
+import functools
 import ipaddress
 import json
 import os
@@ -34,6 +35,7 @@ class Recorder:
     def count_mounts(self, client_class) -> None:
         mount = client_class.mount
 
+        @functools.wraps(mount)  # our module compares the signatures of an untested version
         def counted_mount(client, *arguments, **named):
             self._mounts += 1
             return mount(client, *arguments, **named)
