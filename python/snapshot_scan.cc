@@ -99,10 +99,7 @@ class AccountScan {
  public:
   AccountScan(LocalPaths paths, const std::string& account) : paths_(std::move(paths)), root_("/" + account + "/") {}
 
-  // Adds a path that the caller has named. Unlike an entry of a directory, it may be a symlink to a directory.
-  bool add_named(const std::string& path) {
-    return (path.empty() || is_passable(path)) && add_followed(path, /*may_be_directory=*/true);
-  }
+  bool add_named(const std::string& path) { return (path.empty() || is_passable(path)) && add_followed(path); }
 
   bool add_directories() {
     while (!directories_.empty()) {
@@ -121,7 +118,17 @@ class AccountScan {
   }
 
  private:
-  bool add_followed(const std::string& path, bool may_be_directory) {
+  // Also adds all files below a link to a directory, because the lender enters it from OpenViking 0.5.9 on.
+  bool add_link(const std::string& path, ino_t link) {
+    if (!open_links_.insert(link).second) return false;  // a loop
+    std::vector<std::string> outer = std::exchange(directories_, {});
+    const bool is_readable = add_followed(path) && add_directories();
+    directories_ = std::move(outer);
+    open_links_.erase(link);
+    return is_readable;
+  }
+
+  bool add_followed(const std::string& path) {
     const Result<Path> in_mount = Path::parse(root_ + path);
     if (!in_mount) return false;
     TrackedCall call{.ctx = context_};
@@ -131,7 +138,7 @@ class AccountScan {
       const Result<Path> target = paths_.real_path(context_, *in_mount);
       if (!target || is_reserved_path(*target)) return false;
     }
-    return (may_be_directory || !S_ISDIR(status->st_mode)) && add(path, *status);
+    return add(path, *status);
   }
 
   bool add_entries(const std::string& directory) {
@@ -153,7 +160,7 @@ class AccountScan {
     struct stat status = {};
     const int result = paths_.files().fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW);
     if (result < 0) return result == -ENOENT;
-    return S_ISLNK(status.st_mode) ? add_followed(path, /*may_be_directory=*/false) : add(std::move(path), status);
+    return S_ISLNK(status.st_mode) ? add_link(path, status.st_ino) : add(std::move(path), status);
   }
 
   bool add(std::string path, const struct stat& status) {
@@ -172,6 +179,7 @@ class AccountScan {
   const LocalPaths paths_;
   const std::string root_;
   std::vector<std::string> directories_;  // whose entries are still to be added
+  std::unordered_set<ino_t> open_links_;  // through which the scan has reached those directories
   std::vector<ScannedFile> files_;
 };
 

@@ -26,9 +26,9 @@ struct DirectoryScan {
   int64_t latest_ctime_ns = 0;
 };
 
-// Scans the files at and below `paths`, which are relative to the directory `account` of `local_dir`. A symlink to a
-// file stands for its target. A file that `earlier_record` lacks counts as changed, so that record may be damaged.
-// Returns nullopt if the lender would read something else than we show. It follows symlinks to directories and out of
+// Scans the files at and below `paths`, which are relative to the directory `account` of `local_dir`. A symlink
+// stands for its target. A file that `earlier_record` lacks counts as changed, so that record may be damaged.
+// Returns nullopt if the lender would read something else than we show. It follows symlinks in a loop and out of
 // `local_dir`, waits on a FIFO, takes a file that it may not examine for deleted, and skips or confuses unusual names.
 std::optional<DirectoryScan> scan_for_lender(const std::string& local_dir, const std::string& account,
                                              const std::vector<std::string>& paths, std::string_view earlier_record);

@@ -84,10 +84,13 @@ class Restore:
         deletions = [*result["deleted_paths"], *(path for path, _ in result.pop("failed_deletes", ()))]
         is_own_file = _extension.native().is_own_file
         writes, deletions = (sorted(path for path in paths if not is_own_file(path)) for paths in (writes, deletions))
+        real_paths = dict(zip(deletions, self._files.without_links(deletions), strict=True))
+        deletions = self._without_aliases_of_kept_files(real_paths)
         failed_writes = self._try_each(self._write, self._write_in_batches(writes))
         failed_deletes = self._try_each(self._delete, deletions)
         deleted = [path for path in deletions if path not in failed_deletes]
-        self._remove_empty_ancestors(deleted)
+        # A link does not refuse its removal, even if its directory is not empty.
+        self._remove_empty_ancestors([path for path in deleted if real_paths[path] == path])
         if deleted:  # One of these files or directories may have been in the way of a write.
             failed_writes = self._try_each(self._write, list(failed_writes))
         written = [path for path in writes if path not in failed_writes]
@@ -124,6 +127,15 @@ class Restore:
             "written_paths": list(self._blobs),
             "deleted_paths": self._deletions,
         }
+
+    def _without_aliases_of_kept_files(self, real_paths: dict[str, str]) -> list[str]:
+        """Some commits lack the paths below a link to a directory. Removing such a path would remove the real file."""
+        scope = f"{self._directory}/" if self._directory else ""
+        return [
+            path
+            for path, real in real_paths.items()
+            if real in real_paths or real.startswith("../") or not real.startswith(scope)
+        ]
 
     def _content(self, path: str) -> bytes | memoryview:
         if path in self._blobs and (found := self._repository.read_object(self._blobs[path])):

@@ -156,13 +156,15 @@ class Snapshots:
     def _repository(self, account: str) -> Repository:
         if not self._settings.base_dir:
             return BucketRepository(self._settings.s3 or {}, account, self._bucket)
+        return LocalRepository(self._settings.base_dir / account, self._is_durable, self._local_dir())
+
+    def _local_dir(self) -> str:
         mount = self._mounts.get("/local")
-        local_dir = str(mount.parameters.get("local_dir", "")) if mount else ""
-        return LocalRepository(self._settings.base_dir / account, self._is_durable, local_dir)
+        return str(mount.parameters.get("local_dir", "")) if mount else ""
 
     def _files(self, account: str, ctx: dict[str, str] | None = None) -> AccountFiles:
         has_bucket = any(mount.fstype == "s3fs" for mount in list(self._mounts.values()))
-        return AccountFiles(self._calls, account, _S3_THREADS if has_bucket else _OTHER_THREADS, ctx)
+        return AccountFiles(self._calls, account, _S3_THREADS if has_bucket else _OTHER_THREADS, ctx, self._local_dir())
 
     def _storage_client(self, files: AccountFiles, repository: Repository, paths: list[str]) -> LenderClient | None:
         """A client of the lender that sees the same files at `paths` as ours, if there can be one."""

@@ -33,6 +33,7 @@ ON_A_DISK = [
     "own_files_are_neither_stored_nor_restored",
     "links_do_not_lead_out_of_the_mount",
     "only_a_link_that_the_lender_misreads_needs_a_copy",
+    "a_restore_removes_no_kept_file_through_a_link",
     "a_change_that_keeps_size_and_time_is_committed",
     "an_encrypted_file_without_bytes_is_stored_as_empty",
     "an_existing_repository_is_closed_to_other_users",

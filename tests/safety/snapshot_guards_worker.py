@@ -127,7 +127,7 @@ def links_do_not_lead_out_of_the_mount():
         link.unlink()
     assert client.git_log(**MAIN)[0]["oid"] == first
 
-    # An excluded link or FIFO stops no commit, and a link to a directory is not followed.
+    # An excluded link or FIFO stops no commit, and a copy enters no link to a directory.
     link.symlink_to(WORK / "outside/secret")
     os.mkfifo(ROOT / "acme/d/fifo")
     (ROOT / "acme/d/loop").symlink_to(".")
@@ -150,8 +150,29 @@ def only_a_link_that_the_lender_misreads_needs_a_copy():
     snapshot(client)
     assert stored(client) == expected and not copies
     (ROOT / "acme/d/directory").symlink_to("../e")
+    for data in (b"22", b"33"):  # The second has the size and the time of the first.
+        (ROOT / "acme/e/g").write_bytes(data)
+        os.utime(ROOT / "acme/e/g", (1, 1))
+        snapshot(client)
+        upstream = upstreams_client()
+        upstream.call("git_commit", **{**AUTHOR, "branch": f"b{data.decode()}"}, message="m")
+        upstream.close()
+        assert stored(client) == stored(client, f"b{data.decode()}") and not copies
+        assert stored(client).get("d/directory/g", data) == data
+    (ROOT / "acme/e/back").symlink_to("../d")
     snapshot(client)
-    assert stored(client) == expected and copies
+    assert stored(client) == expected | {"d/absolute": b"33"} and copies
+
+
+def a_restore_removes_no_kept_file_through_a_link():
+    client = local_client()
+    without_link = snapshot(client, {"e/kept": b"kept", "d/f": b"f"})
+    (ROOT / "acme/d/link").symlink_to("../e")
+    put(client, "e/new", b"new")
+    snapshot(client, paths=["d/link/kept", "d/link/new", "e"])
+    assert "d/link/kept" in stored(client)
+    assert client.git_restore(**AUTHOR, source_commit=without_link)["deleted_paths"] == ["d/link/new", "e/new"]
+    assert os.listdir(ROOT / "acme/e") == ["kept"] and read(client, "d/link/kept") == b"kept"
 
 
 def edit_keeping_size_and_time(file: Path, data: bytes) -> None:
