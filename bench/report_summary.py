@@ -22,6 +22,14 @@ def request(backend: str, name: str, ratio: str = "default", rounds: str = "defa
     return speed
 
 
+def turn(name: str) -> Callable:
+    def speed(result: dict) -> Speed:
+        row = result["turns"][name]
+        return Speed(row["ratios"]["checked"], row["spread"]["checked"], row["rounds"])
+
+    return speed
+
+
 def agents(ours: str, *peers: str) -> Callable:
     return lambda result: agents_speed(result, ours, *peers)
 
@@ -41,6 +49,8 @@ def degraded(case: str) -> Callable:
 
 
 RATIOS = [
+    Ratio("openviking", "upstream", "OpenViking on S3: recall", turn("recall")),
+    Ratio("openviking", "upstream", "OpenViking on S3: recall after a pause", turn("paused_recall")),
     Ratio("openviking", "upstream", "OpenViking on S3: read", request("s3", "read", "checked")),
     Ratio("openviking", "upstream", "OpenViking on S3: add a message", request("s3", "session_add_message", "checked")),
     Ratio(

@@ -40,16 +40,16 @@ def test_sentences_have_the_same(pattern):
 
 @pytest.mark.parametrize("page", [ENGLISH, CHINESE], ids=["english", "chinese"])
 def test_figures_are_the_measured_ones(page):
-    rows = results()["openviking"]["result"]["rows"]["s3"]
-    read_ms, message_ms = rows["read"]["median_ms"], rows["session_add_message"]["median_ms"]
-    figures = [
-        f"{read_ms['ours_checked']:.0f} ms",
-        f"{read_ms['ours_default']:.0f} ms",
-        f"{read_ms['upstream_default']:.0f} ms",
-        f"{message_ms['ours_checked'] / 1000:.1f} s",
-        f"{message_ms['upstream_default'] / 1000:.1f} s",
-    ]
-    assert [figure for figure in figures if f" {figure}" not in prose(page)] == []
+    result = results()["openviking"]["result"]
+    read_ms, recall_ms = result["rows"]["s3"]["read"]["median_ms"], result["turns"]["recall"]["median_ms"]
+    figures = {
+        "our recall": f"{recall_ms['ours_checked'] / 1000:.1f} s",
+        "upstream's recall": f"{recall_ms['upstream_default'] / 1000:.1f} s",
+        "our read": f"{read_ms['ours_checked']:.0f} ms",
+        "upstream's read": f"{read_ms['upstream_default']:.0f} ms",
+        "our read with content_revalidate_ms": f"{read_ms['ours_default']:.0f} ms",
+    }
+    assert {name: figure for name, figure in figures.items() if f" {figure}" not in prose(page)} == {}
 
 
 def test_tables_have_the_stored_figures():
@@ -60,6 +60,14 @@ def test_tables_have_the_stored_figures():
 def test_each_row_of_the_table_was_measured_in_one_run():
     missing = [label for label, row in cells(results()).items() if row == NOT_MEASURED]
     assert missing == [], "run bench/run all --quick --only openviking agents"
+
+
+def test_the_requests_of_the_table_went_over_https():
+    assert results()["openviking"]["result"].get("s3_tls"), "run bench/run all --quick --only openviking"
+
+
+def test_the_readme_is_short():
+    assert len(ENGLISH.read_text().split()) < 1000
 
 
 def test_only_the_cache_of_upstream_was_stale_with_several_writers():

@@ -105,21 +105,23 @@ def test_the_page_shows_the_turns_and_the_syncs_of_a_message(turns):
     assert "| defaults: syncs of a message on a disk; target ≤ 4 | 5 |" in page
 
 
-def test_the_table_of_baselines_shows_the_best_upstream_of_each_row():
-    def request(tuned_ms: int, redis_ms: int) -> dict:
-        times = {"upstream_default": 90, "upstream": tuned_ms, "redis": redis_ms, "ours_checked": 40, "ours": 3}
-        return {"median_ms": times, "ratios": {"default_vs_redis": redis_ms / 2}}
-
-    requests = {"read": request(80, 5), "ls": request(80, 5) | {"ratios": {}}, "session_add_message": request(20, 30)}
+def test_the_table_of_baselines_shows_the_best_upstream_of_each_row(turns):
+    times = {"upstream_default": 90, "upstream": 20, "redis": 30, "ours_checked": 40, "ours": 3}
+    listing = {"median_ms": times, "ratios": {"checked": 2.25, "default_vs_redis": 10}}
     rates = {"s3_upstream_default": 2, "s3_upstream": 10, "s3_upstream_redis": 4, "s3_default": 5, "s3": 25}
     load = {"16": {name: {"turns_per_s": rate} for name, rate in rates.items()}}
     entries = {
-        "openviking": {"result": {"rows": {"s3": requests}}},
-        "agents": {"result": {"load": load, "default_over_upstream": 2.5}},
+        "openviking": {"result": {"rows": {"s3": {"ls": listing}}, "turns": turns}},
+        "agents": {"result": {"load": load, "default_over_upstream": 2.5, **CONNECTIONS}},
     }
-    assert list(report_baselines.cells(entries).values()) == [
-        ["90", "40", "5", "3"],
-        report_baselines.NOT_MEASURED,  # its servers ran in separate groups
-        ["90", "40", "20", "3"],
-        ["2", "5", "10", "25"],
-    ]
+    assert report_baselines.cells(entries) == {
+        "a recall, ms": ["8,000", "2,000", "3,000", "1,000"],
+        "a recall after a pause, ms": ["16,000", "4,000", "6,000", "2,000"],
+        "the messages, ms": ["24,000", "6,000", "9,000", "3,000"],
+        "a listing, ms": ["90", "40", "20", "3"],
+        "16 agents, turns per second": ["2", "5", "10", "25"],
+    }
+    del listing["ratios"]["default_vs_redis"]  # as if its servers had run in separate groups
+    assert report_baselines.cells(entries)["a listing, ms"] == report_baselines.NOT_MEASURED
+    del entries["agents"]["result"]["s3_tls"]
+    assert "plain HTTP" in list(report_baselines.cells(entries))[-1]
