@@ -339,6 +339,7 @@ def test_files_view_stays_current(tmp_path):
             browser.wait(lambda: browser.texts(".chart dd")[0].endswith("%"), "hit ratio of an idle server")
             open_path(browser, server, "/notes")
             browser.see("[role=treeitem]", "log.txt")
+            browser.see("#content a", "log.txt")
         browser.click("#content a", "log.txt")
         browser.see("[role=alert]", "does not answer")
         browser.evaluate("document.querySelector('[data-path=\"/other\"] .toggle').click()")
