@@ -261,6 +261,24 @@ std::vector<bool> write_files(BoundClient& self, const std::vector<std::string>&
   return value_or_throw(without_gil([&] { return write_batch(*self.client, context, paths, buffers); }));
 }
 
+// Raises the error that writes to `paths` would get from the lock set in `ctx`. An invalid path is left to its write.
+void check_lock_set(BoundClient& self, const std::vector<std::string>& paths, py::handle ctx) {
+  const Context context = context_of(ctx);
+  value_or_throw(without_gil([&]() -> ClientResult<bool> {
+    const openviking::PathResolver resolver(self.client->instance().table());
+    std::deque<openviking::ResolvedPath> locations;
+    std::vector<openviking::ClientLocks::Target> targets;
+    for (const std::string& path : paths) {
+      openviking::ResolvedPath& location = locations.emplace_back();
+      if (resolver.resolve(path, openviking::ClientOp::write, location)) {
+        targets.push_back({.location = &location, .tree = false});
+      }
+    }
+    RAGFS_ASSIGN_OR_RETURN(auto guard, self.client->locks().hold(context, targets));
+    return openviking::finish_mutation<bool>(guard, true);
+  }));
+}
+
 void acquire_writer_locks(BoundClient& self, const std::string& path) {
   const Result<void> may_write = without_gil([&]() -> Result<void> {
     RAGFS_ASSIGN_OR_RETURN(const Path root, Path::parse(path));
@@ -296,9 +314,11 @@ void bind_snapshots(py::module_& module, ClientClass& type) {
       .def("has_conditional_writes", &RepositoryBucket::has_conditional_writes, arg("key"))
       .def("read_object", &RepositoryBucket::read_object, arg("prefix"), arg("oid"));
   module.def("is_own_file", is_own_file, arg("path"));
+  module.def("ends_with_white_space", ends_with_white_space, arg("path"));
   module.def("scan_directory", scan_directory, arg("local_dir"), arg("account"), arg("paths"), arg("record"));
   module.def("commit_error", commit_error, arg("text"), arg("is_absent"));
   type.def("_write_files", write_files, arg("paths"), arg("contents"), arg("ctx"));
+  type.def("_check_lock_set", check_lock_set, arg("paths"), arg("ctx"));
   type.def("_acquire_writer_locks", acquire_writer_locks, arg("path"));
 }
 

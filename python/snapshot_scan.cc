@@ -33,10 +33,9 @@ bool is_own_name(std::string_view name) {
   return false;
 }
 
-// Whether the lender can use `text`, a name or a path, as it is. It trims white space from the end of a path.
+// Whether the lender can use `text`, a name or a path, as it is.
 bool is_passable(std::string_view text) {
-  const std::string_view trimmed = openviking::trim_path(text);
-  return is_valid_utf8(text) && !trimmed.empty() && text.ends_with(trimmed) && !is_own_file(text);
+  return is_valid_utf8(text) && !ends_with_white_space(text) && !is_own_file(text);
 }
 
 struct ScannedFile {
@@ -191,6 +190,11 @@ bool is_own_file(std::string_view path) {
     path.remove_prefix(slash + 1);
   }
   return is_own_name(path);
+}
+
+bool ends_with_white_space(std::string_view path) {
+  const std::string_view trimmed = openviking::trim_path(path);
+  return trimmed.empty() ? !path.empty() : !path.ends_with(trimmed);
 }
 
 std::optional<DirectoryScan> scan_for_lender(const std::string& local_dir, const std::string& account,

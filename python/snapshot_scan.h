@@ -16,6 +16,9 @@ namespace ragfs::python {
 // know. A user's file with a similar name, such as `.ragfs-s3-notes`, does not match.
 bool is_own_file(std::string_view path);
 
+// The lender trims such a path. Its white space is Unicode's, to which Python's str.strip() adds four separators.
+bool ends_with_white_space(std::string_view path);
+
 struct DirectoryScan {
   struct Change {
     std::string path;  // relative to the account

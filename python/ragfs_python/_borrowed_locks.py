@@ -23,7 +23,8 @@ from ._lock_reports import LockReports
 Request = dict[str, str]  # has the keys `path` and `kind`
 
 # The mutations that need an automatic lock. The last argument of each is the context.
-MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_mount", "write_context", "_write_files")
+_OF_A_RESTORE = ("_check_lock_set", "_write_files")
+MUTATIONS = ("write", "append", "create", "touch", "rm", "mv", "copy_within_mount", "write_context", *_OF_A_RESTORE)
 _USABLE_SHARE = 0.8  # of lock_expire_secs; the lender gives a lease up after that time without a renewal
 _RENEWAL_SHARE = 1 / 3
 _ENDS_LEASE = ("pathlock_release", "pathlock_handoff")

@@ -29,20 +29,25 @@ def prepare_directory(local_dir: str, account: str, paths: list[str], record: Pa
     if not scan or not record:
         return bool(scan)
     changed, stamps, latest_ns = scan
+    seen_ns = int.from_bytes(recorded[-8:], "little")
     for index in list(record.parent.rglob("*.json")):
-        if index.is_file() and _may_hide_change(index, changed):
+        if index.is_file() and _may_hide_change(index, changed, seen_ns):
             index.unlink()
     record.parent.mkdir(exist_ok=True)
-    record.write_bytes(stamps)
+    record.write_bytes(stamps + max([seen_ns, *changed.values()]).to_bytes(8, "little"))
     # A second change within one step of the clock would keep the stamp, so the lender must read after that step.
     step_s = _TICK_S if latest_ns % 10**9 else 1 + _TICK_S
     time.sleep(max(0, min(step_s, latest_ns / 1e9 + step_s - time.time())))
     return True
 
 
-def _may_hide_change(index: Path, changed: dict[str, int]) -> bool:
-    """Whether the index has the present time of a changed file. It cannot have that of a write since it was saved."""
-    saved_ns, now_ns = index.stat().st_mtime_ns, time.time_ns()
+def _may_hide_change(index: Path, changed: dict[str, int], seen_ns: int) -> bool:
+    """Whether the index has the present time of a changed file.
+
+    It cannot have that of a write since it was saved, unless that time was then in the future. `seen_ns` is the latest
+    time that a file has had in a commit.
+    """
+    saved_ns, now_ns = max(index.stat().st_mtime_ns, seen_ns), time.time_ns()
     times = {path: time_ns for path, time_ns in changed.items() if not saved_ns < time_ns <= now_ns}
     with contextlib.suppress(ValueError, LookupError, TypeError):
         entries = json.loads(index.read_bytes())["entries"] if times else []

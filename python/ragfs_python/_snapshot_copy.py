@@ -77,8 +77,8 @@ def _content(files: AccountFiles, path: str) -> bytes | None:
         raise
     if path != passable(path) or (data is None and UNDECODED in path):
         raise ValueError(
-            f"OpenViking cannot store {files.absolute(path)!r} in a snapshot, because the name ends with white space "
-            f"or is not UTF-8. Rename the file, or add it to {IGNORE_FILE}"
+            f"OpenViking cannot store {files.root + '/' + path!r} in a snapshot, because the name ends with white "
+            f"space or is not UTF-8. Rename the file, or add it to {IGNORE_FILE}"
         )
     return data
 

@@ -23,7 +23,7 @@ _Result = TypeVar("_Result")
 def passable(path: str) -> str:
     """A similar path that the lender's calls neither reject nor trim."""
     text = os.fsencode(path).decode(errors="replace")
-    return text if text == text.rstrip() else text + UNDECODED
+    return text + UNDECODED if _extension.native().ends_with_white_space(text) else text
 
 
 def ancestors_of(paths: Iterable[str]) -> set[str]:

@@ -62,10 +62,8 @@ class Restore:
         return _without_interrupts(self._apply)
 
     def _check_locks(self) -> None:
-        files = self._files
+        files, paths = self._files, [*self._blobs, *self._deletions]
         files.client._acquire_writer_locks(files.absolute(self._directory))
-        if files.ctx.get("lease_ref") or files.ctx.get("disable_auto_pathlock") == "true":
-            return
 
         def check(path: str) -> None:
             try:
@@ -76,7 +74,12 @@ class Restore:
                 message = f"{files.absolute(path)} is locked; nothing was restored. Try again later"
                 raise _host.error("LockAcquisitionError", message)
 
-        files.each(check, [*self._blobs, *self._deletions])
+        if files.ctx.get("disable_auto_pathlock") == "true":
+            return
+        if files.ctx.get("lease_ref"):
+            files.client._check_lock_set([*map(files.absolute, paths)], files.ctx)
+        else:
+            files.each(check, paths)
 
     def _apply(self) -> dict[str, Any]:
         result = self._move_branch()

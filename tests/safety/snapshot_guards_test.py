@@ -45,6 +45,8 @@ ON_A_DISK = [
     "a_restore_reaches_the_cache_and_the_backup",
     "a_restore_exchanges_files_and_directories",
     "a_restore_of_many_files_reports_only_the_one_that_fails",
+    "a_lease_for_other_paths_does_not_move_the_branch",
+    "a_copy_refuses_only_the_names_that_the_lender_trims",
     "a_restore_keeps_its_emptied_project_dir",
     "a_restore_asks_the_lender_for_an_object_of_an_unknown_format",
     "a_restore_writes_no_damaged_object",
@@ -106,6 +108,10 @@ def test_a_restore_runs_no_write_hook(tmp_path, monkeypatch):
 
 def test_a_restore_takes_borrowed_locks(tmp_path):
     scenario("a_restore_takes_borrowed_locks", tmp_path, RAGFS_TEST_BORROW="locks")
+
+
+def test_a_borrowed_lease_for_other_paths_does_not_move_the_branch(tmp_path):
+    scenario("a_lease_for_other_paths_does_not_move_the_branch", tmp_path, RAGFS_TEST_BORROW="locks")
 
 
 def test_keys_that_only_ragfs_knows(tmp_path):

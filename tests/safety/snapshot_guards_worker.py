@@ -10,6 +10,7 @@ import shutil
 import signal
 import sys
 import threading
+import time
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -222,6 +223,16 @@ def a_change_that_keeps_size_and_time_is_committed():
         file.write_bytes(record) if record else file.unlink()
         check("d/f", b"%d" % number)
 
+    # The index has a time that was in the future when it was saved. The lender trusts it after the next save.
+    soon_ns = time.time_ns() + 500_000_000
+    os.utime(account / "d/f", ns=(soon_ns, soon_ns))
+    snapshot(client)
+    assert wait_until(lambda: time.time_ns() > soon_ns)
+    edit_keeping_size_and_time(account / "d/f", b"6")
+    check("d/f", b"6", branch="side/one")
+    snapshot(client, {"old/f": b"new"}, paths=["old"])
+    check("d/f", b"6")
+
 
 def an_encrypted_file_without_bytes_is_stored_as_empty():
     client = local_client(encryption={"root_key": bytes(range(32)), "provider_type": 1})
@@ -310,6 +321,25 @@ def a_restore_of_many_files_reports_only_the_one_that_fails():
     del files["d/1/070"]
     assert [path for path, _ in report["failed_writes"]] == ["d/1/070"] and report["written_paths"] == [*files]
     assert all(read(client, path) == data for path, data in files.items())
+
+
+def a_lease_for_other_paths_does_not_move_the_branch():
+    client = local_client()
+    first, _ = (snapshot(client, {"d/f": data, "e/f": data}) for data in (b"1", b"22"))
+    ctx = {**ACME, "lease_ref": client.pathlock_acquire_tree(ACME, "/local/acme/e")["lease_ref"]}
+    assert "does not cover" in str(failure(client.git_restore, **AUTHOR, source_commit=first, ctx=ctx))
+    assert stored(client) == {"d/f": b"22"} and read(client, "e/f") == b"22"
+    result = client.git_restore(**AUTHOR, source_commit=first, project_dir="e", ctx=ctx)
+    assert result["written_paths"] == ["e/f"] and read(client, "e/f") == b"1"
+
+
+def a_copy_refuses_only_the_names_that_the_lender_trims():
+    client = mounted("memfs", {})
+    first, _ = (snapshot(client, {"d/f\x1f": data}) for data in (b"1", b"22"))
+    client.git_restore(**AUTHOR, source_commit=first)
+    assert read(client, "d/f\x1f") == b"1"
+    put(client, "d/g\u3000/")
+    assert "'/local/acme/d/g\\u3000' in a snapshot" in str(failure(snapshot, client=client))
 
 
 def a_restore_takes_borrowed_locks():
