@@ -4,7 +4,6 @@ Thread safety: all methods may be called from any thread.
 """
 
 import contextlib
-import functools
 import os
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -57,7 +56,7 @@ def reading(step: Callable[[], _Result]) -> _Result:
 class AccountFiles:
     def __init__(self, client: Client, account: str, threads: int, ctx: dict[str, str] | None, local_dir: str) -> None:
         """`local_dir` is empty unless the account is in a directory."""
-        self.client, self.account, self._threads, self._local_dir = client, account, threads, local_dir
+        self.client, self.account, self._threads, self.local_dir = client, account, threads, local_dir
         self.root, self.ctx = f"/local/{account}", {**(ctx or {}), "account_id": account}
         # Reads bypass the cache, because it may not show a recent change by another program.
         self._read_ctx = {**self.ctx, "bypass_cache": "true"}
@@ -72,16 +71,6 @@ class AccountFiles:
     def is_directory(self, path: str) -> bool:
         info = self.stat(path)
         return bool(info and info["isDir"])
-
-    def without_links(self, paths: Sequence[str]) -> list[str]:
-        """Resolves the symlinks above each path. A result that is outside the account starts with ".."."""
-        if not self._local_dir:
-            return list(paths)
-        root = os.path.realpath(os.path.join(self._local_dir, self.account))
-        real = functools.cache(
-            lambda parent: PurePosixPath(os.path.relpath(os.path.realpath(f"{root}/{parent}"), root))
-        )
-        return [str(real(parent) / name) for parent, name in map(os.path.split, paths)]
 
     def read(self, path: str) -> bytes | None:
         return unless_absent(self.client.read, self.absolute(path), ctx=self._read_ctx)

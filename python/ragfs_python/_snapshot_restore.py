@@ -17,6 +17,7 @@ from typing import Any
 from . import _extension, _host
 from ._lender import LenderClient
 from ._snapshot_files import AccountFiles, ancestors_of, unless_absent
+from ._snapshot_links import Links
 from ._snapshot_repository import Repository
 
 _DEFAULT_MAX_RETRIES = 3  # of write(), which ignores it
@@ -52,7 +53,8 @@ class Restore:
         prefix = f"{self._directory}/" if self._directory else ""
         diff = plan.pop("diff")  # This frees its memory, which grows with the number of files.
         self._blobs = {prefix + item["path"]: item["oid"] for item in diff["to_write"]}
-        self._deletions, self._unchanged = [prefix + path for path in diff["to_delete"]], len(diff["unchanged"])
+        self._deletions = [prefix + path for path in diff["to_delete"]]
+        self._unchanged = [prefix + path for path in diff["unchanged"]]
         self._stall: str | None = None
 
     def run(self) -> dict[str, Any]:
@@ -87,15 +89,16 @@ class Restore:
         deletions = [*result["deleted_paths"], *(path for path, _ in result.pop("failed_deletes", ()))]
         is_own_file = _extension.native().is_own_file
         writes, deletions = (sorted(path for path in paths if not is_own_file(path)) for paths in (writes, deletions))
-        real_paths = dict(zip(deletions, self._files.without_links(deletions), strict=True))
-        deletions = self._without_aliases_of_kept_files(real_paths)
-        failed_writes = self._try_each(self._write, self._write_in_batches(writes))
-        failed_deletes = self._try_each(self._delete, deletions)
+        links = Links(self._files, self._directory, writes, deletions, self._unchanged)
+        failed_writes = self._try_each(self._write, self._write_in_batches(links.without(writes)))
+        failed_deletes = self._try_each(self._delete, links.without(deletions))
+        failed_in_links = links.restore(self._try_each, self._content, self._write)
+        failed_deletes |= {path: failed_in_links.pop(path) for path in deletions if path in failed_in_links}
         deleted = [path for path in deletions if path not in failed_deletes]
-        # A link does not refuse its removal, even if its directory is not empty.
-        self._remove_empty_ancestors([path for path in deleted if real_paths[path] == path])
+        self._remove_empty_ancestors([links.by_path.get(path, path) for path in deleted])
         if deleted:  # One of these files or directories may have been in the way of a write.
             failed_writes = self._try_each(self._write, list(failed_writes))
+        failed_writes |= failed_in_links
         written = [path for path in writes if path not in failed_writes]
         result |= {"written": len(written), "deleted": len(deleted), "written_paths": written, "deleted_paths": deleted}
         if not failed_writes and not failed_deletes:
@@ -126,19 +129,10 @@ class Restore:
             "new_commit_oid": result["head"],
             "source_commit": self._plan["source"],
             "parent_commit": self._plan["head"],
-            "unchanged": self._unchanged,
+            "unchanged": len(self._unchanged),
             "written_paths": list(self._blobs),
             "deleted_paths": self._deletions,
         }
-
-    def _without_aliases_of_kept_files(self, real_paths: dict[str, str]) -> list[str]:
-        """Some commits lack the paths below a link to a directory. Removing such a path would remove the real file."""
-        scope = f"{self._directory}/" if self._directory else ""
-        return [
-            path
-            for path, real in real_paths.items()
-            if real in real_paths or real.startswith("../") or not real.startswith(scope)
-        ]
 
     def _content(self, path: str) -> bytes | memoryview:
         if path in self._blobs and (found := self._repository.read_object(self._blobs[path])):

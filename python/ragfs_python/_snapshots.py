@@ -123,6 +123,7 @@ class Snapshots:
 
     def _commit(self, files: AccountFiles, repository: Repository, arguments: dict[str, Any]) -> Any:
         paths = _checked_paths(self._history(), arguments)
+        arguments = arguments if paths == [""] else {**arguments, "paths": paths}
         if lender := reading(lambda: self._storage_client(files, repository, paths)):
             try:
                 return lender.call("git_commit", **arguments)
@@ -226,6 +227,7 @@ def _checked_paths(history: LenderClient, arguments: dict[str, Any]) -> list[str
         return [""]
     if isinstance(paths, str) or not hasattr(paths, "__getitem__") or not all(isinstance(item, str) for item in paths):
         raise ValueError("kwarg paths must be a list of strings")
-    for path in paths:
+    trimmed = [path.rstrip() if _extension.native().ends_with_white_space(path) else path for path in paths]
+    for path in trimmed:
         history.call("git_log", account=arguments["account"], branch="main", limit=0, paths=[path])
-    return list(paths)
+    return trimmed

@@ -165,15 +165,65 @@ def only_a_link_that_the_lender_misreads_needs_a_copy():
     assert stored(client) == expected | {"d/absolute": b"33"} and copies
 
 
-def a_restore_removes_no_kept_file_through_a_link():
+def a_restore_changes_no_file_through_a_link():
+    client, account = local_client(), ROOT / "acme"
+
+    def link(name: str, target: str) -> None:
+        (account / name).unlink(missing_ok=True)
+        (account / name).symlink_to(target)
+
+    def restore(first: str, *changed: str, **options) -> dict:
+        """Only later lenders enter a link to a directory by themselves, so the paths below it are named."""
+        snapshot(client)
+        snapshot(client, paths=changed)
+        assert client.git_restore(**AUTHOR, source_commit=first, **options)["result"] == "applied"
+        paths = [path for path in account.rglob("*") if path.is_symlink() or not path.is_dir()]
+        tree = {str(at.relative_to(account)): os.readlink(at) if at.is_symlink() else at.read_bytes() for at in paths}
+        client.rm("/local/acme", True)
+        return tree
+
+    # A new link to a directory goes, whether its target is restored or not.
+    for options, others in (({}, {}), ({"project_dir": "d"}, {"e/new": b"n"})):
+        first = snapshot(client, {"e/kept": b"k", "d/f": b"f"})
+        link("d/link", "../e")
+        put(client, "e/new", b"n")
+        assert restore(first, "d/link/kept", "d/link/new", **options) == {"e/kept": b"k", "d/f": b"f", **others}
+
+    # A directory was renamed, and has left a link.
+    for data in (b"a", b"edited"):
+        first = snapshot(client, {"old/a": b"a", "old/same": b"s"})
+        client.mv("/local/acme/old", "/local/acme/new")
+        link("old", "new")
+        put(client, "new/a", data)
+        assert restore(first, "old/a", "old/same") == {"old/a": b"a", "old/same": b"s"}
+
+    # The same for a file, whose link is broken after the removal of the new name.
+    first = snapshot(client, {"old": b"a"})
+    client.mv("/local/acme/old", "/local/acme/new")
+    link("old", "new")
+    assert restore(first, "old") == {"old": b"a"}
+
+    # One link has another target. The other one still shows the right bytes, and so stays.
+    for path in ("v1", "v2"):
+        put(client, path, path.encode())
+    link("current", "v1")
+    link("first", "v1")
+    first = snapshot(client)
+    link("current", "v2")
+    put(client, "v1", b"edited")
+    assert restore(first, "current") == {"current": b"v1", "first": "v1", "v1": b"v1", "v2": b"v2"}
+
+    # A file has become a link that leaves the restored directory.
+    first = snapshot(client, {"d/f": b"f", "e/other": b"other"})
+    link("d/f", "../e/other")
+    assert restore(first, "d/f", project_dir="d") == {"d/f": b"f", "e/other": b"other"}
+
+
+def the_paths_of_a_commit_are_trimmed():
     client = local_client()
-    without_link = snapshot(client, {"e/kept": b"kept", "d/f": b"f"})
-    (ROOT / "acme/d/link").symlink_to("../e")
-    put(client, "e/new", b"new")
-    snapshot(client, paths=["d/link/kept", "d/link/new", "e"])
-    assert "d/link/kept" in stored(client)
-    assert client.git_restore(**AUTHOR, source_commit=without_link)["deleted_paths"] == ["d/link/new", "e/new"]
-    assert os.listdir(ROOT / "acme/e") == ["kept"] and read(client, "d/link/kept") == b"kept"
+    for data, path in ((b"1", "d "), (b"22", "d/f ")):
+        snapshot(client, {"d/f": data}, paths=[path])
+        assert stored(client) == {"d/f": data}
 
 
 def edit_keeping_size_and_time(file: Path, data: bytes) -> None:
