@@ -30,6 +30,7 @@ DISABLED_FOR_TESTS = (
     "bugprone-string-constructor",
     "readability-function-size",
 )
+SLOW_CHECKS = ("clang-analyzer-*", "performance-unnecessary-value-param")  # two thirds of clang-tidy's time
 PYTHON_PATH = ("tests", "bench", "scripts", "plugins/mooncake", "python")
 
 
@@ -75,8 +76,8 @@ def preprocessor_flags() -> list[str]:
     return list(dict.fromkeys(flags))
 
 
-def clang_tidy(root: Path, names: list[str]) -> str:
-    """Returns the findings in files that have the same checks.
+def clang_tidy(root: Path, names: list[str], disabled: frozenset[str]) -> str:
+    """Returns the findings of all checks but those in `disabled`.
 
     The files form one translation unit, because the standard headers cost each unit much more time than a file does.
     """
@@ -88,13 +89,13 @@ def clang_tidy(root: Path, names: list[str]) -> str:
             "--quiet",
             f"--config-file={ROOT / '.clang-tidy'}",
             "--header-filter=/(" + "|".join(map(re.escape, names)) + ")$",
-            "--checks=" + ",".join(f"-{check}" for check in disabled_checks(names[0])),
+            "--checks=" + ",".join(f"-{check}" for check in disabled),
         ]
         done = execute(["clang-tidy-19", *options, str(unit), "--", "-std=c++23", "-w", *preprocessor_flags()], root)
     if "[clang-diagnostic-error]" in done.stdout and len(names) > 1:
         # Files of different libraries may define the same name, so they do not always compile together.
         middle = len(names) // 2
-        return clang_tidy(root, names[:middle]) + clang_tidy(root, names[middle:])
+        return clang_tidy(root, names[:middle], disabled) + clang_tidy(root, names[middle:], disabled)
     return "" if done.returncode == 0 else f"{done.stdout}{done.stderr}clang-tidy failed\n"
 
 
@@ -109,15 +110,16 @@ def mypy(root: Path, names: list[str]) -> str:
     return "".join(f"{done.stdout}{done.stderr}mypy failed\n" for done in runs if done.returncode != 0)
 
 
-def check(root: Path, names: list[str]) -> str:
+def check(root: Path, names: list[str], skipped: tuple[str, ...] = ()) -> str:
     """Returns all findings. `names` are relative to `root`, and files in other languages are ignored."""
-    units: dict[tuple[str, ...], list[str]] = defaultdict(list)
+    units: dict[frozenset[str], list[str]] = defaultdict(list)
     for name in names:
         if name.endswith((".cc", ".h")):
-            units[disabled_checks(name)].append(name)
+            units[frozenset((*disabled_checks(name), *skipped))].append(name)
     python = [name for name in names if is_python(root / name) and not is_test(name)]
     with ThreadPoolExecutor(2) as pool:
-        jobs = [pool.submit(clang_tidy, root, unit) for unit in sorted(units.values(), key=len, reverse=True)]
+        largest_first = sorted(units, key=lambda disabled: -len(units[disabled]))
+        jobs = [pool.submit(clang_tidy, root, units[disabled], disabled) for disabled in largest_first]
         jobs.append(pool.submit(mypy, root, python))
     return "".join(job.result() for job in jobs)
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from check_new_code import LAST_UNCHECKED_COMMIT, added_files, check
+from check_new_code import LAST_UNCHECKED_COMMIT, SLOW_CHECKS, added_files, check
+from harness.levels import full
 from harness.support import ROOT, run
 
 pytestmark = pytest.mark.integration
@@ -18,8 +19,9 @@ def write(root, files: dict) -> None:
 
 
 @pytest.mark.slow
-def test_new_files_have_no_findings():
-    findings = check(ROOT, added_files(ROOT, LAST_UNCHECKED_COMMIT))
+@pytest.mark.parametrize("skipped", [SLOW_CHECKS, full(())], ids=["fast_checks", "all_checks"])
+def test_new_files_have_no_findings(skipped):
+    findings = check(ROOT, added_files(ROOT, LAST_UNCHECKED_COMMIT), skipped)
     assert not findings, findings
 
 
