@@ -1,6 +1,7 @@
 """Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
+import contextlib
 import json
 import os
 import random
@@ -185,6 +186,14 @@ def install_tools(labels: set[str]) -> None:
         run_script("install_test_tools", "cargo")
 
 
+def early_installation(options: argparse.Namespace) -> contextlib.AbstractContextManager[object]:
+    """Downloads the tools that CMake does not look for while the compilers run. install_tools() reports any failure."""
+    if not options.integration or options.patterns or options.list or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
+        return contextlib.nullcontext()
+    script = "scripts/install_packages.sh integration && scripts/install_test_tools.sh servers fsspec prometheus etcd"
+    return subprocess.Popen(["sh", "-c", script], stdout=sys.stderr)
+
+
 def build_release(tests: list[dict]) -> None:
     """Builds the optimized program and the wheel if tests need them. That takes longer than a test may."""
     if "release" in labels_of(tests):
@@ -208,7 +217,8 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     if options.patterns:
         run_script("build", stage.preset, "build.ninja")  # only configures, which lists the groups
     targets = needed_targets(build, stage, options.patterns)
-    run_script("build", stage.preset, *targets)
+    with early_installation(options):
+        run_script("build", stage.preset, *targets)
     tests = select_tests(build, stage.labels, options.patterns)
     if options.list:
         return tests

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness.s3_proxy import S3Proxy
-from harness.support import ServerProcess, installed_tool, reserved_port, server_directory
+from harness.support import FULL, ServerProcess, installed_tool, reserved_port, server_directory
 
 KEY, SECRET = "testaccesskey", "testsecretkey"
 KMS_KEY = "test-key"
@@ -35,6 +35,8 @@ def minio_process(home: Path, port: int) -> ServerProcess:
         "-i",
         f"HOME={home}",
         "GOGC=400",  # saves a quarter of the CPU time of a start
+        # A second thread mostly spins, which costs a quarter of its CPU time. Benchmarks need both.
+        *(["GOMAXPROCS=1"] if "PYTEST_CURRENT_TEST" in os.environ and not FULL else []),
         f"MINIO_ROOT_USER={KEY}",
         f"MINIO_ROOT_PASSWORD={SECRET}",
         "MINIO_BROWSER=off",
