@@ -40,6 +40,8 @@ FEATURES = {
     "a backup in S3": r"mirror\.convergence\..*local-(encrypted_)?s3",
     "a backup of S3": r"mirror\.convergence\..*s3-(encrypted_)?local",
     "restoring from a backup": r"mirror\.drills\.large_loss",
+    "a rolling upgrade": r"procedures\.upgrade_period\.each_change_is_seen",
+    "network volumes": r"storage_matrix\.volumes\.nfs",
     "OpenViking's backups": r"procedures\.new_machine\.",
     "PostgreSQL and MariaDB on several hosts": r"multi_writer\.several_hosts\.databases",
     "Redis on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*redis",

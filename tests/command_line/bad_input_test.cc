@@ -138,7 +138,7 @@ TEST_F(BadInput, ReadsRangeOfLargeSparseFile) {
   EXPECT_EQ(ragfs({"stat", "/sparse.bin"}).code, 0);
 }
 
-TEST_F(BadInput, Lists100000EntriesColdAndWarm_INTEGRATION) {
+TEST_F(BadInput, Lists100000EntriesColdAndWarm_FULL) {
   host::create_directory(dir_.file("many"));
   const int dir_fd = ::open(dir_.file("many").c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   ASSERT_GE(dir_fd, 0);

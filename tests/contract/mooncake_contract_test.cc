@@ -47,7 +47,7 @@ RAGFS_PROVIDER_SUITE(Mooncake_INTEGRATION, ProviderCapabilitiesContract, mooncak
 RAGFS_PROVIDER_SUITE(Mooncake_FULL, ProviderLoad, mooncake_case());
 
 RAGFS_PROVIDER_SUITE(MooncakeLibrary_INTEGRATION, ProviderValues, mooncake("mooncake_library", true));
-RAGFS_PROVIDER_SUITE(MooncakeLibrary_INTEGRATION, ProviderBatches, mooncake("mooncake_library", true));
+RAGFS_PROVIDER_SUITE(MooncakeLibrary_FULL, ProviderBatches, mooncake("mooncake_library", true));
 
 }  // namespace
 }  // namespace ragfs::contract

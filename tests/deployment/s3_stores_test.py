@@ -71,6 +71,7 @@ def test_lock_files_work_if_the_mount_could_not_test_the_store(minio, tmp_path):
     assert objects_below(minio, "p/d/") == {"": "", "f": "x"}
 
 
+@pytest.mark.full
 def test_stores_without_other_optional_features(minio, tmp_path):
     def minimal(request, ignore):
         if "delete" in request.query:

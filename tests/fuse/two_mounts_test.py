@@ -109,7 +109,7 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
 
 @pytest.mark.parametrize(
     ("root", "uses_redis"),
-    [("s3", True), full("s3", False), full("sqlite", False), ("local", False)],
+    [full("s3", True), full("s3", False), full("sqlite", False), ("local", False)],
     indirect=["root"],
 )
 def test_calls_that_race_with_removals_succeed_or_find_nothing(root, uses_redis, redis, mount, tmp_path):

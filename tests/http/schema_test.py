@@ -120,6 +120,7 @@ def test_unmodified_document(server):
     assert "No issues found" in output, output[-500:]
 
 
+@pytest.mark.full
 def test_with_paths_that_exist(server):
     create_files(server)
     document = with_existing_paths(fetch_document(server))

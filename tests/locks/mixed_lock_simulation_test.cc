@@ -73,7 +73,7 @@ TEST_P(MixedLockSimulation, HoldersExcludeEachOtherAndTheCommandAndOpenViking060
 }
 
 // The oracle must demand nothing that the protocol of the lock files does not provide by itself.
-TEST_P(MixedLockSimulation, ProcessesThatSearchTheStorePassTheSameOracle) {
+TEST_P(MixedLockSimulation, ProcessesThatSearchTheStorePassTheSameOracle_FULL) {
   using enum ProcessKind;
   required_.clear();
   simulate(run_length(8, 500), {{searching, searching, uncached}});

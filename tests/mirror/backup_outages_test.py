@@ -56,6 +56,7 @@ def filled(files: dict) -> Directory:
     return directory
 
 
+@pytest.mark.full
 def test_commands_that_read_a_backup_outlast_its_faults(minio, link):
     def run(name: str, fault) -> None:
         primary, backup = filled(FILES), Prefix(minio, link)

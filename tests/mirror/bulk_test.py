@@ -122,6 +122,7 @@ def test_a_fill_keeps_a_copy_that_arrives_after_its_listing(store, start):
     assert sorted(backup.stored(lambda name: name.endswith("f1.md")).values()) == [b"damaged", b"good"]
 
 
+@pytest.mark.full
 def test_faults_in_the_parallel_phases_lose_nothing(store, start):
     primary, backup, new = store.prefix(FILES), store.prefix(), store.prefix()
     process = start(primary, backup)
@@ -212,6 +213,7 @@ def test_a_resumed_import_completes_the_backup(store, tmp_path, target):
     assert files_of(backup) == files
 
 
+@pytest.mark.full
 def test_a_large_removal_does_not_hold_up_other_changes(store, start):
     primary, backup = store.prefix(FILES | {"acme/old": b"old"}), store.prefix()
     process = start(primary, backup)
@@ -248,6 +250,7 @@ def test_a_file_that_hides_a_directory_leaves_its_copies(store, start, kind):
     assert_converges(primary, backup)
 
 
+@pytest.mark.full
 def test_long_commands_show_their_rate_and_total(store, tmp_path):
     backup, primary = backed_up(store), store.prefix()
     total = rf"of {len(FILES):,} \(\d+%\).* [\d,]+/s"

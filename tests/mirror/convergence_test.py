@@ -171,6 +171,7 @@ def test_repair_keeps_a_directory_that_only_its_last_object_implied(pair):
     assert ", 0 differences" in command(pair, "backup", "verify", "--repair")
 
 
+@pytest.mark.full
 @on_pairs("local-s3")
 def test_forced_repair_of_several_batches_begins_no_hold(pair):
     primary, backup = pair

@@ -58,7 +58,7 @@ def disk_at(path, *source):
         run(["umount", "--lazy", path])
 
 
-@on_pairs("local-local", "local-s3", full=("s3-s3",))
+@on_pairs("local-s3", full=("local-local", "s3-s3"))
 def test_old_host_cannot_change_a_promoted_backup(pair, start):
     live = pair[1]
     running = copied(start(*pair), {"acme/d/first": b"1", "acme/removed": b"secret"})
@@ -170,7 +170,7 @@ def test_large_loss_waits_for_an_operator(pair, start, lost, survivors, remedy):
     process.wait_until_healthy()
 
 
-@on_pairs("local-local", "local-s3")
+@on_pairs("local-local", full=("local-s3",))
 def test_unmounted_disk_inside_the_primary(pair, start):
     primary, backup = pair
     primary.put("acme/kept", b"1")
@@ -292,7 +292,7 @@ def test_bare_mount_point_is_not_filled(pair, start):
         assert files_of(backup) == {"acme/f": b"1", "acme/g": b"2"}
 
 
-@on_pairs("local-local", "local-s3")
+@on_pairs("local-local", full=("local-s3",))
 def test_growing_file_is_copied(pair, start):
     primary, backup = pair
     primary.put("acme/log", os.urandom(9 << 20))
@@ -306,7 +306,7 @@ def test_growing_file_is_copied(pair, start):
     assert files_of(backup) == files_of(primary) and not trash_of(backup)
 
 
-@on_pairs("local-local", "local-s3")
+@on_pairs("local-local", full=("local-s3",))
 def test_verify_passes_only_if_a_restore_gives_the_tree_back(pair):
     primary, _ = pair
     modes = {

@@ -195,7 +195,8 @@ class Disasters:
         command((self.primary, self.backup), "backup", "verify", "--repair", "--force", code=None)
 
 
-@pytest.mark.parametrize("pair", ["local-s3", pytest.param("local-local", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.full
+@pytest.mark.parametrize("pair", ["local-s3", "local-local"], indirect=True)
 def test_no_copied_content_becomes_unrecoverable(pair, start, minio, link):
     # The sides alternate, because an outage cuts the link to all prefixes.
     uses_s3 = pair[1].plugin == "s3fs"
@@ -243,7 +244,8 @@ def test_chains_of_renames_converge_and_hide_no_loss(pair, start, link, history)
     assert set(files_of(backup).values()) == contents, "a restore without the trash would lack files"
 
 
-@pytest.mark.parametrize("pair", ["local-s3", pytest.param("s3-local", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.full
+@pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
 def test_changes_through_ragfs_raise_no_alarm(pair, start, new_host):
     primary, backup = pair
     rng = random.Random(stress_seed(1))

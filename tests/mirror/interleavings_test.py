@@ -66,6 +66,7 @@ def gated(minio, gate):
         gate.open()
 
 
+@pytest.mark.full
 def test_loss_while_a_moved_directory_is_copied(gated, gate, start):
     primary, backup = gated, Directory()
     files = numbered("docs", 600 if FULL else 70)

@@ -120,7 +120,7 @@ def check(history: History, option: str, code: int, restored: dict[str, bytes]) 
         assert not restored.keys() - history.current - history.touched, "these come from older trash"
 
 
-@pytest.mark.parametrize("kind", ["local", "s3", "sqlite", full("encrypted_local"), full("encrypted_s3")])
+@pytest.mark.parametrize("kind", [full("local"), "s3", full("sqlite"), full("encrypted_local"), full("encrypted_s3")])
 def test_a_restore_beside_the_mirror_is_complete(kind, start, minio, link, tmp_path):
     rng = random.Random(stress_seed(1))
     primary, backup = Directory("encrypted" in kind), new_backup(kind, minio, link, tmp_path)

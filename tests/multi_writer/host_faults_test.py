@@ -21,7 +21,7 @@ from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 
-OPERATIONS = 1_000_000 if FULL else 30_000
+OPERATIONS = 1_000_000 if FULL else 13_000
 PAST_LEASES_S = 2.5
 PAST_INTENTS_S = 32 if FULL else PAST_LEASES_S
 
@@ -146,13 +146,9 @@ FAULTS = {
 # A case is a fault, a cache provider, and the kind of server.
 ALL_CASES = list(itertools.product(FAULTS, ("embedded", "redis"), ("Redis", "Valkey")))
 SHORT_CASES = [
-    ("failover of a shard", "redis", "Redis"),
-    ("slot migration", "redis", "Redis"),
-    ("Sentinel failover", "embedded", "Redis"),
+    ("Sentinel failover", "redis", "Redis"),
     ("partitions", "embedded", "Redis"),
-    ("kill and stop", "embedded", "Redis"),
-    ("restart", "redis", "Valkey"),
-    ("FLUSHALL", "redis", "Redis"),
+    ("kill and stop", "embedded", "Valkey"),
 ]
 
 

@@ -138,7 +138,8 @@ def partitions(group: Group, redis: RedisServer) -> None:
         group.advance()
 
 
-@pytest.mark.parametrize("fault", [flush, full(restart), full(partitions)])
+@pytest.mark.full
+@pytest.mark.parametrize("fault", [flush, restart, partitions])
 def test_while_redis_fails(start, redis, fault):
     group = start("redis")
     with group.taking_turns():

@@ -146,7 +146,7 @@ def test_cli_streams_local_files(tmp_path):
     check_cli_streams(make_tree(tmp_path / "root", {}), tmp_path, blocks=96, limit_mib=64)
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_cli_streams_s3_objects(tmp_path, s3_root):
     check_cli_streams(s3_root, tmp_path, blocks=160, limit_mib=128)
 
@@ -222,7 +222,7 @@ def test_grep_on_s3_keeps_its_order_across_batches(tmp_path, s3_root):
         assert [match["content"] for match in matches] == [name[-9:] for name in names]
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_walks_are_streamed(tmp_path):
     """Long paths make each result about 40 MiB with few files."""
     deep = "/".join(["d" * 250] * 7)

@@ -78,7 +78,7 @@ def test_package_reports_a_missing_library(tmp_path):
     assert "installed without libragfs.so" in " ".join(configure_examples(installed, code=1).split())
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_add_subdirectory_does_not_leak_flags(tmp_path):
     (tmp_path / "CMakeLists.txt").write_text(f"""
         cmake_minimum_required(VERSION 3.25)

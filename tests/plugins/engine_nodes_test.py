@@ -25,7 +25,6 @@ from harness.demo_engines import (
 )
 from harness.demo_nodes import Failure, Node, Site, wait_for
 from harness.engine_servers import private_network, yuanrong
-from harness.levels import full
 from harness.loop_disk import LoopDisk
 from harness.openviking_environment import site_packages
 from harness.support import BUILD, ROOT, build_lock, run
@@ -129,13 +128,14 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
     wait_for("the eviction", lambda: 48 <= len(stored_files(site)) <= 64)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("client_ttl_s", "victims"),
     [
         (20, "node and host"),
-        full(20, "host"),
-        full(20, "node"),
-        full(3600, "node and host"),
+        (20, "host"),
+        (20, "node"),
+        (3600, "node and host"),
     ],
 )
 def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site, client_ttl_s, victims):
@@ -231,11 +231,12 @@ def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):
     assert disks_with("files2") == {"second-ssd"}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "too_small", "reason"),
     [
         ("size=268m", "size=200m", "less than 260 MiB free"),
-        full("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
+        ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
     ],
     ids=["bytes", "inodes"],
 )
@@ -323,6 +324,7 @@ def test_nodes_on_two_machines_share_or_say_why_not(site):
     first.healthy()
 
 
+@pytest.mark.full
 def test_sharing_recovers_after_etcd_has_lost_its_data(site):
     master, etcd = MooncakeMaster(site), start_etcd(site)
     settings = {"host": "10.0.0.1", "metadata_server": f"etcd://127.0.0.1:{etcd.port}"}

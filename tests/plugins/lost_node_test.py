@@ -65,7 +65,7 @@ def wait_until_shared(writer: Node, reader: Node, files: Files) -> None:
     ("provider", "fault"),
     [
         ("redis", "stopped"),
-        ("mooncake", "stopped"),
+        full("mooncake", "stopped"),
         full("yuanrong", "stopped"),
         *(full(provider, "killed") for provider in CLUSTERS),
     ],
@@ -177,7 +177,8 @@ def test_host_leaves_its_own_failed_worker(site: Site, fault):
         wait_for("hits through the other worker", lambda: reader.read(files, pause_s=0.05) < 0.75, seconds=40)
 
 
-@pytest.mark.parametrize("fault", ["killed", full("stopped")])
+@pytest.mark.full
+@pytest.mark.parametrize("fault", ["killed", "stopped"])
 def test_standby_master_of_mooncake_takes_over(site: Site, fault):
     files, cluster = site.add_files(20), MooncakeWithStandby(site)
     writer, reader = start_hosts(cluster, files)

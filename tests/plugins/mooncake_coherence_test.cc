@@ -59,7 +59,7 @@ TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
 }
 
 // The provider's host owns the only segment.
-TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
+TEST_P(MooncakeCoherence, SegmentOwnerIsKilled_FULL) {
   const MooncakeCluster cluster;
   const auto provider = connected_provider(cluster.config());
   run(provider, [&](Stack&) {
@@ -115,7 +115,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd_FULL) {
       3'000);
 }
 
-TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
+TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear_FULL) {
   MooncakeWithSsd store;
   CacheCoreConfig config;
   config.guard = redis_test::default_guard("mooncake");

@@ -48,7 +48,7 @@ TEST_P(YuanrongCoherence, WorkerIsSuspendedAndResumed) {
   });
 }
 
-TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
+TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty_FULL) {
   const int times = repeated(1, 3);
   run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {

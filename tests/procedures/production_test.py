@@ -204,7 +204,8 @@ def try_restore(server: Server) -> None:
     assert (server.folder / "trial/viking/default/resources/hello.md").read_text() == "Hello"
 
 
-@pytest.mark.parametrize("heading", [full(DISK), full(S3), REPLICAS], ids=["disk", "s3", "replicas"])
+@pytest.mark.full
+@pytest.mark.parametrize("heading", [DISK, S3, REPLICAS], ids=["disk", "s3", "replicas"])
 def test_restore_and_go_back(heading, tmp_path):
     with running_site(tmp_path) as site:
         server = site.server(heading)
@@ -276,7 +277,7 @@ def check_that_an_import_holds_its_lock(site: Site, api: Api) -> None:
 
 @pytest.mark.parametrize(
     ("heading", "borrowed"),
-    [full(DISK, ()), (DISK, ("queues", "hooks", "locks")), (S3, ()), full(REPLICAS, ())],
+    [full(DISK, ()), (DISK, ("queues", "hooks", "locks")), full(S3, ()), full(REPLICAS, ())],
     ids=["disk", "disk_with_borrowed_locks", "s3", "replicas"],
 )
 def test_openvikings_own_collectors_and_stats(heading, borrowed, tmp_path):
@@ -483,6 +484,7 @@ def check_what_must_be_created_again(replica: Server, secret: str) -> None:
     assert watches(admin) == ["news"] and bob.request("GET", "content/read", uri=secret)[0] == 403
 
 
+@pytest.mark.full
 def test_a_move_to_replicas_keeps_search_and_access_rules(tmp_path):
     secret = "viking://resources/pay.md"
 

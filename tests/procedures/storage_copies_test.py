@@ -138,6 +138,7 @@ def read_in_a_child_that_mounts(client, parameters: dict) -> bytes:
     return os.read(reader, 100)
 
 
+@postgresql_in_ci
 def test_one_process_refuses_a_second_copy(production, tmp_path):
     with ModuleProcess("sqlfs", production.database) as module:
         module("write", "/local/f", b"old")
@@ -161,6 +162,7 @@ def test_one_process_refuses_a_second_copy(production, tmp_path):
             assert module("read", "/local/f") == b"old"
 
 
+@postgresql_in_ci
 def test_copy_can_be_the_backup_of_its_original(production, tmp_path):
     def config_of(primary: dict, *backups: dict):
         named = [{"name": "second", **sqlfs(backup)} for backup in backups]
@@ -200,6 +202,7 @@ def test_servers_of_one_tidb_cluster_are_no_copies(tmp_path):
         pytest.param("restore", "redis", marks=pytest.mark.full),
     ],
 )
+@postgresql_in_ci
 def test_lost_writes_are_not_served(production, in_redis, tmp_path, event, log):
     mount, cache = sqlfs(production.database), {"coordination": {"redis": in_redis["redis"]}} if log == "redis" else {}
     with_disk = {**cache, "embedded": {"disk": {"directories": [tmp_path / "disk"], "capacity_bytes": "256MiB"}}}

@@ -136,8 +136,7 @@ def replicas(deployment):
     return deployment
 
 
-@pytest.mark.slow
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["s3_redis"])
 def test_rolling_upgrade_and_rollback(replicas, minio):
     """Each successor starts beside the replica that it replaces. This takes the fewest starts."""

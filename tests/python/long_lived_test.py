@@ -12,7 +12,7 @@ from harness.workers import EMBEDDED, run_python, run_script
     [
         "exit_in_flight",
         "fork_in_flight",
-        pytest.param("flat_memory", marks=pytest.mark.integration),
+        pytest.param("flat_memory", marks=pytest.mark.full),
         "releases_gil",
         "collected_client",
         "bounded_lock_waiters",

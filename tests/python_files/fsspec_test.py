@@ -41,7 +41,7 @@ def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False, pa
     assert re.search(r"^\d+ passed(, \d+ deselected)? in ", output, re.MULTILINE), output  # none was skipped
 
 
-@pytest.mark.parametrize("file", [full("abstract_cases.py"), "file_cases.py", "comparison_cases.py"])
+@pytest.mark.parametrize("file", [full("abstract_cases.py"), full("file_cases.py"), "comparison_cases.py"])
 def test_on_a_disk(tmp_path, file):
     run_cases(file, tmp_path)
 
@@ -59,6 +59,7 @@ def test_data_tools_and_local_copies(tmp_path):
     run_cases("library_cases.py local_cases.py reader_cases.py duckdb_cases.py", tmp_path)
 
 
+@pytest.mark.full
 def test_with_an_old_duckdb(tmp_path):
     version = run([installed_tool("fsspec/bin/python3"), "-c", DUCKDB_VERSION], cwd=installed_tool("fsspec/old-duckdb"))
     assert version.startswith("1.")

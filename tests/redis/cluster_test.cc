@@ -60,7 +60,7 @@ TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts_INTEGRATION) {
 }
 
 // Many threads share one connection per node while slots migrate.
-TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors_INTEGRATION) {
+TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors_FULL) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = 1;

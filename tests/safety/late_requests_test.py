@@ -144,6 +144,7 @@ def test_a_write_does_not_wait_for_the_marker_of_its_directory(minio):
         creating.result()
 
 
+@pytest.mark.full
 def test_a_mutation_that_could_be_undone_waits(minio):
     def scenario(old, first, second, expected, deviate=lambda request: None):
         with Gateway(minio, deviate) as gateway:
@@ -233,6 +234,7 @@ def test_the_writer_waits_if_nothing_else_protects_later_writes(minio):
     each(scenario, cases)
 
 
+@pytest.mark.full
 def test_a_process_that_leaves_the_log_waits(minio):
     def scenario(leave):
         with Gateway(minio) as gateway:
@@ -267,6 +269,7 @@ def test_a_process_that_leaves_the_log_waits(minio):
     each(scenario, cases)
 
 
+@pytest.mark.full
 def test_replicas_keep_the_guard_across_a_new_epoch(minio):
     def scenario(change_epoch, next_writer: int):
         with RedisServer() as redis, Gateway(minio, reply=empty_reply(504)) as gateway:

@@ -214,12 +214,14 @@ def test_a_late_request_undoes_no_later_change(store, minio):
     check_all([*LATE_REQUESTS, *more], minio, store == "all_conditions")
 
 
-@pytest.mark.parametrize("store", [pytest.param("minio", marks=pytest.mark.full), "all_conditions"])
+@pytest.mark.full
+@pytest.mark.parametrize("store", ["minio", "all_conditions"])
 def test_a_change_after_an_outside_change_is_stored(store, minio):
     check_all(OUTSIDE_CHANGES, minio, store == "all_conditions")
 
 
-@pytest.mark.parametrize("store", ["minio", pytest.param("all_conditions", marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("store", ["minio", "all_conditions"])
 def test_an_old_entry_neither_refuses_nor_skips_a_change(store, minio):
     histories = [*OUTSIDE_CHANGES, "mkdir x; outside x/; mkdir x"]  # a recent entry does answer mkdir
     histories = [re.sub("(outside [^;]*;)", r"\1 pause;", history) for history in histories]

@@ -103,6 +103,7 @@ def test_a_short_outage_is_only_a_delay(minio):
     )
 
 
+@pytest.mark.full
 def test_a_restart_of_the_store_is_only_a_delay(tmp_path):
     with reserved_port() as port, minio_process(tmp_path, port) as store, contextlib.ExitStack() as stack:
         url, seed = f"http://127.0.0.1:{port}", stress_seed(1)
@@ -120,6 +121,7 @@ def test_a_restart_of_the_store_is_only_a_delay(tmp_path):
             model.check_stored(url)
 
 
+@pytest.mark.full
 def test_a_move_outlasts_refused_connections(tmp_path):
     """Its exclusive lock needs the epoch record before each request."""
     with reserved_port() as port, minio_process(tmp_path, port) as store:
@@ -144,6 +146,7 @@ def seconds_until_failure(node: Node, *call) -> float:
     return time.monotonic() - started
 
 
+@pytest.mark.full
 def test_the_limits_of_the_wait(minio, tmp_path, monkeypatch):
     use_keys(monkeypatch)
 

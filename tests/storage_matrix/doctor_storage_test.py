@@ -172,7 +172,7 @@ def test_passes_on_minio(tmp_path, minio, monkeypatch):
     assert objects_below(minio, "") == {}
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_fails_on_a_store_that_loses_pages_and_damages_parts(tmp_path, minio, monkeypatch):
     def respond(request):
         if request.query.get("partNumber") == "2":

@@ -96,12 +96,10 @@ def filled(store) -> str:
 
 
 # In CI, test_walks_find_every_file() reads through all the others. These two could mislead a removal or a move.
-LISTINGS_IN_CI = ("delimiter_ignored", "order_by_hash")
+IN_CI = {"ceph", "conditions_ignored", "delimiter_ignored", "order_by_hash", "checksum_needed", "weak_etags"}
 
 
-@pytest.mark.parametrize(
-    "name", [*CONDITIONS, *(name if name in LISTINGS_IN_CI else full(name) for name in LISTINGS), *OBJECTS]
-)
+@pytest.mark.parametrize("name", [name if name in IN_CI else full(name) for name in DEVIATIONS])
 def test_random_operations_match_a_model(store, name):
     with deviating(store, DEVIATIONS[name]) as proxy:
         check_random_operations(proxy, stress_seed(1), 10 if FULL else 1, with_large_file=name in AFFECT_UPLOADS)

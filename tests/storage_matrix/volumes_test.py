@@ -31,8 +31,8 @@ def run_cases(kinds: list[str], selection: str, rounds: int = 30, timeout_s: int
 
 @pytest.mark.integration
 @pytest.mark.slow
-def test_nfs_and_smb_in_short():
-    run_cases(["nfs4", "smb"], f"{SHORT} or (one_winner and nfs4)", rounds=5, timeout_s=450)
+def test_nfs_in_short():
+    run_cases(["nfs4"], f"{SHORT} or one_winner", rounds=5, timeout_s=450)
 
 
 @pytest.mark.integration

@@ -10,7 +10,6 @@ import pytest
 from harness import upstream
 from harness.config import agfs_config
 from harness.fake_models import FakeModels
-from harness.levels import full
 from harness.lock_peer import TIMEOUT_S, lease_ctx
 from harness.message_requests import MAX_MESSAGE_REQUESTS, MESSAGE_LOCK_REQUESTS, requests_per_message
 from harness.module_process import ModuleProcess
@@ -106,8 +105,9 @@ def test_default_settings(start, proxy, minio):
     check_a_write_during_a_move_by_upstream(server, minio)
 
 
+@pytest.mark.full
 @pytest.mark.serial
-@pytest.mark.parametrize("storage", ["disk", full("s3")])
+@pytest.mark.parametrize("storage", ["disk", "s3"])
 def test_five_clients_remove_the_files_of_one_directory(start, proxy, storage):
     """A removal waits 1 s for the lock of the summaries. On a busy machine, OpenViking holds that lock for longer."""
     check_concurrent_removals(start(on_s3(proxy) if storage == "s3" else {}))

@@ -58,7 +58,8 @@ def check_that_the_exit_outwaits_a_failed_put(server: Server, faults: SingleFaul
 
 
 # On MinIO, a failed DELETE of a lock file delays its session for 30 s.
-@pytest.mark.parametrize("store", ["all_conditions", pytest.param("minio", marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("store", ["all_conditions", "minio"])
 def test_no_message_is_lost_doubled_or_refused(store, minio, tmp_path):
     environment, faults, single = Environment(tmp_path / "venv"), RandomFaults(stress_seed(1)), SingleFaults()
     environment.install()

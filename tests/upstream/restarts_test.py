@@ -57,8 +57,9 @@ class Work:
         return failures
 
 
-@pytest.mark.parametrize("module", ["ours", pytest.param("upstream", marks=pytest.mark.full)])
-@pytest.mark.parametrize("backend", [pytest.param("localfs", marks=pytest.mark.full), "s3fs"])
+@pytest.mark.full
+@pytest.mark.parametrize("module", ["ours", "upstream"])
+@pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
     environment = Environment(tmp_path / "venv")

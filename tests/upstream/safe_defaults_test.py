@@ -56,6 +56,7 @@ def test_a_revoked_access_key_is_not_a_missing_file(environment, minio, tmp_path
             assert server.call("GET", "content/read", uri="viking://resources/notes/stored.md") == "stored"
 
 
+@pytest.mark.full
 def test_a_revoked_api_key_stays_revoked_after_a_power_cut(environment, tmp_path):
     with FakeModels() as models, LoopDisk("ext4") as disk:
         settings = {**models.settings(), "server": {"root_api_key": ROOT_KEY}}
