@@ -20,8 +20,8 @@ import run_with_stalls
 from ctest_progress import Progress
 
 MAX_BATCH_CASES = 40  # they share one timeout
-# The slow tests of these groups start OpenViking's server or clang-tidy. Five at once make servers miss their timeouts.
-CPU_BOUND_GROUPS = {"procedures", "tidy", "upstream"}
+# The slow tests of these groups start OpenViking's server. Five at once make servers miss their timeouts.
+CPU_BOUND_GROUPS = {"procedures", "upstream"}
 FILTER = "--gtest_filter="
 # CTest's lines, such as " 7/90 Test #12: a.B.c .....***Failed    0.25 sec".
 RESULT_LINE = re.compile(r" *\d+/\d+ Test +#\d+: (?P<name>\S+) [. *]*(?P<status>\w+).*?(?P<seconds>[\d.]+) sec$")
@@ -95,6 +95,8 @@ class Batch:
         properties["COST"] = MAX_BATCH_CASES + 1 if "slow" in labels else len(self.tests)
         if "slow" in labels and CPU_BOUND_GROUPS & labels:
             properties |= {"COST": MAX_BATCH_CASES + 2, "PROCESSORS": 2}
+            if "full" not in labels:  # They also wait a lot, so two at once would leave a core idle.
+                properties["RESOURCE_LOCK"] = "openviking"
 
         def quoted(*values) -> str:
             return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -194,21 +196,24 @@ def early_installation(options: argparse.Namespace) -> contextlib.AbstractContex
     return subprocess.Popen(["sh", "-c", script], stdout=sys.stderr)
 
 
-def build_release(tests: list[dict]) -> None:
-    """Builds the optimized program and the wheel if tests need them. That takes longer than a test may."""
-    if "release" in labels_of(tests):
-        run_script("build", "release", "ragfs_programs")
+@contextlib.contextmanager
+def building_wheel(tests: list[dict]) -> Iterator[None]:
+    """Builds the wheel and installs OpenViking in the background. Each takes longer than a test may."""
     wheel_test = next((test for test in tests if "wheel" in test["labels"]), None)
-    if wheel_test and "RAGFS_TEST_WHEEL_IS_BUILT" not in os.environ:
-        python = wheel_test["command"][0]
-        # Both steps take minutes on one core. If the installation fails, the first test repeats it and reports why.
-        with subprocess.Popen(
-            [python, "tests/harness/openviking_environment.py"],
-            stdout=sys.stderr,
-            env=os.environ | {"PYTHONPATH": "tests"},
-        ):
-            run_script("build_packages", "wheel", PYTHON=python)
-        os.environ["RAGFS_TEST_WHEEL_IS_BUILT"] = "1"
+    if not wheel_test or "RAGFS_TEST_WHEEL_IS_BUILT" in os.environ:
+        yield
+        return
+    python = wheel_test["command"][0]
+    # If the installation fails, the first test repeats it and reports why.
+    installation = [python, "tests/harness/openviking_environment.py"]
+    with (
+        subprocess.Popen(installation, stdout=sys.stderr, env=os.environ | {"PYTHONPATH": "tests"}),
+        ThreadPoolExecutor(1) as pool,
+    ):
+        build = pool.submit(run_script, "build_packages", "wheel", PYTHON=python)
+        yield
+        build.result()
+    os.environ["RAGFS_TEST_WHEEL_IS_BUILT"] = "1"
 
 
 def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
@@ -231,7 +236,8 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
             print("Continuing; the selected tests that need these tools will fail.", file=sys.stderr)
         run_script("build", stage.preset, *targets)  # the tools include the SDK of a plugin
         tests = select_tests(build, stage.labels, options.patterns)
-    build_release(tests)
+    if "release" in labels_of(tests):
+        run_script("build", "release", "ragfs_programs")
     return tests
 
 
@@ -262,7 +268,14 @@ def run_stage(stage: Stage, options: argparse.Namespace, done: set[str]) -> tupl
     tests = [test for test in prepare(stage, options) if stage.required <= test["labels"] and test["name"] not in done]
     if options.list:
         return {test["name"]: "listed" for test in tests}, []
-    results = run_tests(Path("build", stage.preset), tests, options.stalls) if tests else {}
+
+    def run(some: list[dict]) -> dict[str, str]:
+        return run_tests(Path("build", stage.preset), some, options.stalls) if some else {}
+
+    # The wheel compiles on one core, so the linters use the other.
+    with building_wheel(tests):
+        results = run([test for test in tests if {"tidy", "integration"} <= test["labels"]])
+    results |= run([test for test in tests if test["name"] not in results])
     if options.integration and not options.patterns:
         results |= {f"no test has the label {label}": "failed" for label in set(stage.labels) - labels_of(tests)}
     return results, [repeat_command(stage, test, options.stalls) for test in tests if results[test["name"]] == "failed"]
