@@ -103,7 +103,7 @@ RAGFS_PROVIDER_SUITE(RedisTls_FULL, ProviderCapabilitiesContract, standalone_tls
 RAGFS_PROVIDER_SUITE(RedisTls_FULL, ProviderLoad, standalone_tls());
 
 ProviderCase sentinel_tls() { return behind_sentinels("redis_sentinel_tls", /*tls=*/true); }
-RAGFS_PROVIDER_BASICS(RedisSentinelTls_INTEGRATION, sentinel_tls());
+RAGFS_PROVIDER_BASICS(RedisSentinelTls_FULL, sentinel_tls());
 RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderBatches, sentinel_tls());
 RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderValues, sentinel_tls());
 RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderCapabilitiesContract, sentinel_tls());

@@ -19,9 +19,9 @@ from harness.nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_o
 from harness.redis_server import RedisServer
 from harness.support import FULL, stress_seed
 
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = [pytest.mark.full, pytest.mark.serial]
 
-OPERATIONS = 1_000_000 if FULL else 13_000
+OPERATIONS = 1_000_000 if FULL else 30_000
 PAST_LEASES_S = 2.5
 PAST_INTENTS_S = 32 if FULL else PAST_LEASES_S
 
@@ -146,9 +146,13 @@ FAULTS = {
 # A case is a fault, a cache provider, and the kind of server.
 ALL_CASES = list(itertools.product(FAULTS, ("embedded", "redis"), ("Redis", "Valkey")))
 SHORT_CASES = [
-    ("Sentinel failover", "redis", "Redis"),
+    ("failover of a shard", "redis", "Redis"),
+    ("slot migration", "redis", "Redis"),
+    ("Sentinel failover", "embedded", "Redis"),
     ("partitions", "embedded", "Redis"),
-    ("kill and stop", "embedded", "Valkey"),
+    ("kill and stop", "embedded", "Redis"),
+    ("restart", "redis", "Valkey"),
+    ("FLUSHALL", "redis", "Redis"),
 ]
 
 
@@ -202,7 +206,6 @@ def test_no_stale_read_and_no_lost_write(minio):
     assert total["hits"] / total["reads"] >= (0.6 if FULL else 0.45)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("provider", ["mooncake", "yuanrong"])
 def test_hosts_that_share_an_engine(minio, tmp_path, provider):
     seed, names = stress_seed(1), list(FAULTS) if FULL else ["kill and stop"]

@@ -57,7 +57,7 @@ def is_later_page(request: Request) -> bool:
     return (request.method, request.key) == ("LIST", "p/sessions/") and request.is_continuation
 
 
-@pytest.mark.parametrize("cache", ["on", "off"])
+@pytest.mark.parametrize("cache", ["on", pytest.param("off", marks=pytest.mark.full)])
 def test_a_limit_bounds_the_requests(cache):
     users = "/local/users"
     cases = [  # the call, the last of its results, and its requests

@@ -101,7 +101,7 @@ def filled(*pair) -> tuple:
 # --- Reading commands ---
 
 
-@pytest.mark.parametrize("kind", ["local", "s3", "sqlite"])
+@pytest.mark.parametrize("kind", ["local", "s3", pytest.param("sqlite", marks=pytest.mark.full)])
 def test_reading_commands_claim_no_new_backup(new, kind):
     primary, backup = pair = new(), new(kind)
     primary.put("file", b"text")
@@ -110,7 +110,7 @@ def test_reading_commands_claim_no_new_backup(new, kind):
         assert not backup.stored() and primary.names() == ["file"], arguments
 
 
-@pytest.mark.parametrize("kind", ["local", "s3", "sqlite"])
+@pytest.mark.parametrize("kind", ["local", "s3", pytest.param("sqlite", marks=pytest.mark.full)])
 def test_only_take_over_gives_the_backup_to_a_restored_tree(new, kind):
     _, backup = production = filled(new(), new(kind))
     trial, before = (new(), backup), backup.stored()
@@ -212,7 +212,7 @@ def test_restore_fails_until_the_backup_is_filled(new, kind, encrypted):
     assert "1 file restored" in command((restored, backup), *RESTORE)
 
 
-@pytest.mark.parametrize("kind", ["local", "s3", "sqlite"])
+@pytest.mark.parametrize("kind", ["local", "s3", pytest.param("sqlite", marks=pytest.mark.full)])
 def test_backup_that_began_with_its_primary_is_complete(new, kind):
     _, backup = pair = new(), new(kind)
     for name in ("first", "second"):

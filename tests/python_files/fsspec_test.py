@@ -41,12 +41,12 @@ def run_cases(files: str, folder: Path, root: str = "", oldest: bool = False, pa
     assert re.search(r"^\d+ passed(, \d+ deselected)? in ", output, re.MULTILINE), output  # none was skipped
 
 
-@pytest.mark.parametrize("file", [full("abstract_cases.py"), full("file_cases.py"), "comparison_cases.py"])
+@pytest.mark.parametrize("file", [full("abstract_cases.py"), "file_cases.py", "comparison_cases.py"])
 def test_on_a_disk(tmp_path, file):
     run_cases(file, tmp_path)
 
 
-@pytest.mark.parametrize("file", ["abstract_cases.py", "file_cases.py", full("comparison_cases.py")])
+@pytest.mark.parametrize("file", ["abstract_cases.py", full("file_cases.py"), full("comparison_cases.py")])
 def test_on_s3(tmp_path, s3_root, file):
     run_cases(file, tmp_path, s3_root)
 

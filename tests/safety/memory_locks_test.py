@@ -96,6 +96,7 @@ def test_one_of_several_racing_processes_wins(tmp_path):
             pass  # another tree has its own lock
 
 
+@pytest.mark.parametrize("tree", ["localfs", pytest.param("s3fs", marks=pytest.mark.full)], indirect=True)
 def test_commands_beside_the_server(tree, tmp_path):
     config = ("--config", tmp_path / "ov.conf")
     with writer(tree, options=OF_OPENVIKING):

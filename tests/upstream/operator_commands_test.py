@@ -58,6 +58,7 @@ def test_uris_have_the_paths_that_openviking_gives_them(tmp_path):
         assert not path or json.loads(done.stdout)["path"] == path
 
 
+@pytest.mark.full
 def test_an_operator_finds_the_server_and_a_lock_and_restores_a_file(tmp_path, monkeypatch):
     environment, home, note = Environment(tmp_path / "venv"), tmp_path / "home", "viking://resources/笔记.md"
     environment.install()
