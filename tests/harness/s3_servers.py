@@ -35,7 +35,7 @@ def minio_process(home: Path, port: int) -> ServerProcess:
         "-i",
         f"HOME={home}",
         "GOGC=400",  # saves a quarter of the CPU time of a start
-        # A second thread mostly spins, which costs a quarter of its CPU time. Benchmarks need both.
+        # One thread saves a tenth of a typical test's CPU time. Benchmarks keep all of them.
         *(["GOMAXPROCS=1"] if "PYTEST_CURRENT_TEST" in os.environ and not FULL else []),
         f"MINIO_ROOT_USER={KEY}",
         f"MINIO_ROOT_PASSWORD={SECRET}",

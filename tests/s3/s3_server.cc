@@ -78,7 +78,7 @@ S3Server::S3Server(Kind kind) : kind_(kind), dir_(s3_data_parent()), port_(redis
   if (external_bucket() != nullptr) return;
   std::filesystem::create_directory(dir_ / "data");
   std::vector<std::string> arguments = command();
-  // Each of Go's settings saves a quarter of the server's CPU time.
+  // Both settings of Go save CPU time.
   arguments.insert(arguments.begin(),
                    {"env", "-i", "HOME=" + dir_.path(), "TMPDIR=" + dir_.path(), "GOGC=400", "GOMAXPROCS=1"});
   pid_ = redis_test::start_program(arguments, dir_ / "log");
